@@ -1,6 +1,10 @@
 #!/bin/sh
 # Builds the release in build/release: the Debian packages basalt and basalt-redis-compat, the tarball, and SHA256SUMS.
 # Arguments are those of cpack.
+#
+# DEBFULLNAME and DEBEMAIL name the maintainer; the default is git's user. BASALT_HOMEPAGE names the home page. A
+# package runs on the Debian release that has built it, and the tarball also on later ones. Their file `copyright` has
+# the notices of all code that they contain, so list any further compiled-in code in BASALT_BUILT_IN (cmake/libs.cmake).
 set -eu
 cd "$(dirname "$0")/.."
 

@@ -3,6 +3,24 @@
 `server` is shared: one process per shard count and backend, flushed and reset to its default configuration before each
 test. A test that needs its own options, restarts or kills uses `new_server`. Both fail the test and print the server log
 if the server crashed or reported an internal error.
+
+Environment variables:
+
+    BASALT_SERVER             the server; by default the newer one of the release and dev builds
+    BASALT_FAILPOINT_SERVER   a server with DEBUG FAILPOINT; by default that of the dev build, else of asan
+    BASALT_FAILPOINT_VARIANT  1 to 5 selects another shard count and backend for each failpoint test
+    BASALT_SEED               the seed of randomised tests, which a failure prints
+    BASALT_ROTATION           any value but 0 selects another subset for --matrix
+    BASALT_LONG               multiplies counts and durations, also in C (test/unit/seed.h)
+    BASALT_KILLS, BASALT_CUTS the number of kills and of power cuts under load
+    BASALT_PEERS              Redis and Valkey servers, separated by colons; by default those in build/peers
+    BASALT_PEER_MODULES       .so files of Redis's modules, separated by colons
+    BASALT_TLS                the shard counts of the shared servers that tests reach over TLS; 1,2,7 is all
+    BASALT_WAIT_SECONDS       how long a test waits for a reply or a condition; 30 by default
+    BASALT_STOP=gentle        stops servers with SIGTERM instead of SIGKILL, so that leaks are reported
+
+Unless BASALT_LONG is above 1, --matrix also makes `tiered(25, 60)` return 25, and the differential tests use recorded
+replies. File names are unique across directories, because pytest imports each file by its name.
 """
 
 import contextlib

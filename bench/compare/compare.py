@@ -7,7 +7,19 @@
     bench/compare/compare.py everysec --server baseline=../old/build/release/basalt-server --server basalt
 
 All servers stay running and are measured in interleaved rounds (A B C, A B C, ...), so that noise affects them equally.
-Results are medians. A ratio is the median of the per-round ratios of the last server to each of the others."""
+Results are medians. A ratio is the median of the per-round ratios of the last server to each of the others.
+
+A scenario's cases are all combinations of its first four fields:
+
+    commands          maps a name to a list of [command, weight]
+    clients           a list of [connections, pipeline]
+    data_bytes        a list of value sizes
+    load_variants     optional: maps a name to further load options
+    load, case_load   options of basalt-load, with underscores, for all commands and for each
+    setup             optional: for each command, a load that runs once beforehand
+    server            cpus, shards, and persistence (none, everysec or always)
+    servers, variants the default for --server; optionally, several shard counts per server
+    rounds, title, about"""
 
 import json
 import os

@@ -5,7 +5,19 @@
 
 The rows are in families/. Servers other than Basalt load the family's module from BASALT_PEER_MODULES: files with their usual names,
 separated by colons.
-Memory is the growth of used_memory, so it includes the keys. In each round the servers take turns."""
+Memory is the growth of used_memory, so it includes the keys. In each round the servers take turns.
+
+A file in families/ defines:
+
+    MODULE     optional: the module that Redis needs, as MODULE LIST names it
+    COUNT      the default of --count
+    SHAPES     the memory table: maps a title to f(rng, count), which returns the number of units and their commands.
+               Without it, the table shows the data of the workloads, divided by count.
+    WORKLOADS  the CPU table: maps a title to the commands that fill the server, and a dict of those to measure
+    FIGURES    optional: maps a workload's title to a dict of f(client, count), which returns a figure
+
+Commands are a template of basalt-load, which 50 connections send in pipelines of 16, or a function f(rng, count) that
+yields tuples of arguments for one connection. To fill, they may also be a list of these."""
 
 import contextlib
 import importlib

@@ -1,4 +1,7 @@
-/* costs.h: what each step costs on a modelled core, in picoseconds. */
+/* costs.h: what each step costs on a modelled core, in picoseconds.
+ *
+ * The kernel's prices were measured on a virtual machine with two cores, with basalt-ceiling and small programs.
+ * COST_ACCESS is fitted to one pipelined shard. `model.py calibrate` compares the model with one and two real cores. */
 #pragma once
 
 #include <stdint.h>

@@ -1,4 +1,20 @@
-/* main.c: basalt-model runs the real shards on modelled cores and reports their throughput. */
+/* main.c: basalt-model runs the real shards on modelled cores and reports their throughput.
+ *
+ * It runs in virtual time on one real thread, and shows contention that a small machine hides. Its figures are
+ * modelled, not timed: they rank designs and find limits. It needs gcc on x86-64.
+ *
+ *     cmake --preset model && cmake --build --preset model
+ *     build/model/basalt-model --shards 64 --profile 20                 and the source lines at which cores wait
+ *     build/model/basalt-model --connections 64 --aof -- --visiting no  server directives follow "--"
+ *
+ * The server is compiled with -fsanitize=thread, but linked with hooks.c, which so sees every access. Clients are a
+ * closed loop with a round trip of 50 microseconds, and use no modelled core. Contended runs can vary by a quarter,
+ * even with the same seed.
+ *
+ * The model omits cache capacity, hardware prefetch, the overlap of independent loads, memory bandwidth, NUMA,
+ * preemption, kernel locks and the network card. A run lasts some tens of virtual milliseconds, so it has no fsync and
+ * few ticks. In the server, a loop that waits must call spin_pause or sched_yield, or it takes almost no modelled time.
+ * Assembly is invisible. */
 #include "bench/model/cache.h"
 #include "bench/model/clients.h"
 #include "bench/model/costs.h"

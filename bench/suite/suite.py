@@ -5,7 +5,15 @@
     bench/suite/suite.py FOLDER --only 'zset|stream' --state /tmp/zset.jsonl
 
 FOLDER holds the suite's YAML files. The ratio is the last server's CPU time per command divided by the best of the others.
-Each round is appended to the state file, and the same command continues an interrupted run."""
+Each round is appended to the state file, and the same command continues an interrupted run.
+
+It needs memtier_benchmark 2.3 or later, python3-yaml and two idle cores. Each server runs on CPU 0, Basalt with one
+shard, and the clients on CPU 1. All servers run the same commands. The window is short, so it shows the start of a
+workload: more new keys and fewer expired ones than in the suite's runs of minutes.
+
+A ratio above --repeat-above gets more rounds, and is reported as their median. The geometric means leave these rounds
+out, because repeating only high ratios would lower them. A workload has no ratio if a server replies with an error, if
+the numbers of keys or the hit rates differ, or if it needs another topology, another tool or a downloaded data set."""
 
 import contextlib
 import hashlib

@@ -39,7 +39,19 @@
  *
  * With 0, no quorum could protect a write. A primary in office that has this value therefore *dissolves* the group: it
  * begins a provisional term without members, which it confirms only when the setting returns. That term is only one
- * election later, so a primary that has been replaced overrules nobody. */
+ * election later, so a primary that has been replaced overrules nobody.
+ *
+ * The protocol differs from Raft in these ways:
+ *
+ * - The low half of a term is random. Two election quorums need not overlap, so votes alone do not make a term unique.
+ * - An elector collects the answers, because Redis's protocols decide when to fail over.
+ * - A replica adopts a term only once it has caught up. The stream stays Redis's, so its writes carry no terms.
+ * - A change of membership takes two steps, because one new member can already change which quorums overlap.
+ * - A term can begin without an election, because REPLICAOF NO ONE must work.
+ *
+ * It does not protect the writes that are acknowledged before the first membership, when the primary cannot be fenced
+ * yet. A replaced primary can serve old data to readers until it learns of its successor. A node that is restored from
+ * a volume snapshot looks like one that has fallen behind, and vouches as such. */
 #include "cluster/acceptor/acceptor_internal.h"
 
 uint64_t acceptor__random_name(struct acceptor *w) {

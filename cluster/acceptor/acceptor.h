@@ -1,4 +1,4 @@
-/* acceptor.h: a data node's part in elections under min-replicas-to-ack (docs/design/failover.md), as a deterministic
+/* acceptor.h: a data node's part in elections under min-replicas-to-ack, as a deterministic
  * state machine.
  *
  * The host calls acceptor_update before any other function whenever a fact may have changed, and saves the state when
@@ -159,7 +159,7 @@ static inline bool acceptor_is_current(const struct acceptor *w) {
     return w->is_current;
 }
 
-/* ---- for operators (docs/design/failover.md). Each command returns NULL, or a static text that says why it has done
+/* ---- for operators. Each command returns NULL, or a static text that says why it has done
  * nothing. ---- */
 
 /* Makes a primary's data that of its group: begins a provisional term, with only this node as a member. */

@@ -2,7 +2,16 @@
  *
  * A primary that is out of office is its own elector: the calls of its replicas carry their records. Once they show
  * that it would win, it *stands*: it promises a new term, and its answers ask the replicas to do the same. Their next
- * calls are the proof. So a restart or a failed election needs no sentinel and no vote. */
+ * calls are the proof. So a restart or a failed election needs no sentinel and no vote.
+ *
+ * After a clean stop or a failed election, it stands at once. After a crash it is *superseded*: it serves nobody,
+ * and stands only after a pause. That is longer if the others have a quorum or later data, because a replica that
+ * has not crashed is the better primary. A primary without a claim fetches only if it is empty, because its files
+ * may be a backup that an operator is about to accept.
+ *
+ * A primary is *supervised* (I14) while a Basalt sentinel has recently asked it, or while its cluster is up and a
+ * majority of the primaries has answered since its start. Otherwise nobody would replace it, or somebody already
+ * has. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "cluster/acceptor/elector.h"
 

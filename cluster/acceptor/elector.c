@@ -11,7 +11,12 @@
  *      best data wins. This may lose acknowledged writes. A majority whose setting is off waits for no others.
  *   4. As 3, after a fetch.
  *
- * A group needs a proof from its first membership until it is dissolved. Before and after, failovers are Redis's. */
+ * A group needs a proof from its first membership until it is dissolved. Before and after, failovers are Redis's.
+ *
+ * An elector first checks that a candidate would win, so that a hopeless election stops no working primary. It refuses
+ * a candidate that a later membership does not list, because REPLGROUP ACCEPT-DATA and REMOVE can drop a whole quorum
+ * of the old one. A node that was away while min-replicas-to-ack was turned on still says that it is off. An elector
+ * that reaches no member, and has no recent record of the primary, promotes it without a proof. */
 #include "cluster/acceptor/elector.h"
 
 #include <stdlib.h>

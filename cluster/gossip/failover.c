@@ -12,7 +12,15 @@
  * turn. Safety does not depend on these delays. They make it likely that the best replica asks first, and alone.
  *
  * A request that is lost is repeated in a new epoch, for two node timeouts. An equally long silence follows, because a
- * Redis voter refuses a shard for that long after each vote. */
+ * Redis voter refuses a shard for that long after each vote.
+ *
+ * Unlike a Redis voter, this one refuses only the candidate's siblings after a vote, for one second, and never a manual
+ * failover. So a split vote can be repeated at once. Equal replicas, and shards that fail together, take turns in the
+ * order of their IDs. A replica that has moved to another shard is no candidate until it has synchronized.
+ *
+ * A primary that is superseded, or has been unable to serve for a node timeout, *resigns*: it broadcasts FAIL about
+ * itself. That takes the cluster down until the election, so it does so only if the other primaries are a majority and
+ * a replica is likely to win. */
 #include "cluster/gossip/failover.h"
 
 #include "cluster/gossip/fencing.h"

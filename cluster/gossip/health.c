@@ -6,7 +6,11 @@
  *
  * The nodes send their PINGs at different times, so the first suspicion of a primary is not left to the next
  * heartbeats. A replica tells all nodes, and a voter tells one other voter, which is the same for all. A node that
- * hears of a suspicion shares it if its own PING is overdue, and the last sign of life is a node timeout old. */
+ * hears of a suspicion shares it if its own PING is overdue, and the last sign of life is a node timeout old.
+ *
+ * A replica also declares its primary failed when an unknown node answers at that address: the primary has lost its
+ * files, and Redis voters never report such a node. A failed primary that answers again stays failed for two node
+ * timeouts, so that an election can finish, unless it has no replicas. */
 #include "cluster/gossip/health.h"
 
 #include "cluster/gossip/heartbeat.h"

@@ -4,7 +4,12 @@
  * The handshake that a MEET starts at its receiver can time out. So the node that got CLUSTER MEET keeps NODE_MEET,
  * also in nodes.conf, and repeats MEET until a second packet arrives on one inbound bus link: a node in a handshake
  * gets only one. MEET is never sent after that, because it would undo CLUSTER FORGET and CLUSTER RESET.
- * The exception is a member that an election needs (fencing.c). */
+ * The exception is a member that an election needs (fencing.c).
+ *
+ * Unlike in Redis, any malformed packet closes its bus link, so that all parsers have one rule; unknown types are
+ * ignored. A heartbeat from an earlier epoch, or from during its sender's election, changes no role or slots, because
+ * packets overtake each other on the two bus links. The internal secret is not sent to Valkey, which reads that
+ * extension as the node's address. */
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/forecast.h"

@@ -1,4 +1,7 @@
-/* repl_descriptor.c: writes and validates REPLCONF ROUND. */
+/* repl_descriptor.c: writes and validates REPLCONF ROUND.
+ *
+ * The two databases are those selected in the standard stream before and after the round, or -1 if unknown. A
+ * descriptor that lists no stream says that the streams have all writes after this offset. */
 #include "cluster/replication/repl_descriptor.h"
 
 #include "core/base/num.h"

@@ -1,7 +1,17 @@
 /* repl_frames.c: writes frames, and receives their payloads straight into their final place.
  *
  *   I1  Records count only when their frame is verified. Their large values have then been verified too.
- *   I2  The offsets of the waiting values ascend, and lie inside the frame of their records, as buf_ref.h requires. */
+ *   I2  The offsets of the waiting values ascend, and lie inside the frame of their records, as buf_ref.h requires.
+ *
+ * Records travel in `#e` frames, numbered from 1, whose seed is the CRC-64 of the link's token plus the stream's index.
+ * A frame holds whole requests, and whole multicasts if those have writers. In a value frame, KNOWN is not 0, but the
+ * offset at which the value belongs in the next frame of records. The primary sends a heartbeat once per
+ * repl-ping-replica-period, which counts for no length or offset.
+ *
+ * If the streams carry a snapshot, the line `$BLOCKS` follows +FULLRESYNC. Each stream then begins with `#t` frames,
+ * which have their own numbers. Their TXN is an offset in the RDB file, and their PARTICIPANTS the offset at which
+ * their block ends. The link has only empty lines until `$OFFSET BYTES TOTAL`: the frames fill BYTES from OFFSET on, in
+ * a file of TOTAL bytes. The rest of the file follows that line. */
 #include "cluster/replication/repl_frames.h"
 
 #include "core/base/buf_ref_range.h"

@@ -1,7 +1,13 @@
 /* repl_merge.c: a k-way merge by repl_record_order.
  *
  *   I1  a cursor only moves forward, so each shard's records keep their order.
- *   I2  equal places go in shard order. Shard 0 logs SWAPDB, which so precedes the pops that it causes elsewhere. */
+ *   I2  equal places go in shard order. Shard 0 logs SWAPDB, which so precedes the pops that it causes elsewhere.
+ *
+ * Records compare by the number of their multicast, then a multicast before the single requests with its number, and
+ * then by the coordinator's order of routing or, among single requests, by timestamp. Timestamps come from a hybrid
+ * clock: a shard's time is the latest that it has seen, from reads too. So if A was acknowledged before B was sent, A
+ * has the lower one. That needs a monotonic clock that advances across a command, which the clock source `jiffies` does
+ * not. */
 #include "cluster/replication/repl_merge.h"
 
 #include "core/base/buf_ref_range.h"

@@ -14,7 +14,29 @@
  *       command is in the data if and only if the owner of one of its keys has run it or a later one.
  *   I2  Earlier unapplied writes, and the records of shard streams, come back as commands of the link. The replica
  *       stores those before it runs them. If it could not, they are not used, so that no write is applied twice.
- *   I3  Each field of the reader is written for the frames of one segment only. */
+ *   I3  Each field of the reader is written for the frames of one segment only.
+ *
+ * The payloads. Integers have 64 bits and are little-endian, and a string is a length and that many bytes. ENDS is a
+ * position in all shard streams of a link: the checksum seed of the first, their number, and the length of each one's
+ * records so far.
+ *
+ *   1 link     FLAGS, NAMES, ID (40 bytes), OFFSET, DB, NUMBER, START, ENDS, the unapplied writes of earlier links as a
+ *              string, and whole commands of the link from the offset START on
+ *   2 records  the stream's index and seed, the position of the records, a position before which none is needed, and
+ *              strings: text, then pairs of a large value and text
+ *   3 round    the ENDS after the rounds of its transaction; it follows the first participant's `b` frame
+ *
+ *   FLAGS   1: it replaces all earlier link frames; 2: the shard streams have all writes after those of the link
+ *   NAMES   32 bits each: whose command names the link has (0 the original ones, 1 Basalt's, 2 a stock primary's), and
+ *           the digest of this server's new names
+ *   OFFSET  all is applied up to here, where DB is selected. ID is zeros if the AOF may lack some of that.
+ *   NUMBER  of the command at OFFSET; numbers grow from link to link. 0: there is no link, and nothing is unapplied.
+ *
+ * The unapplied writes are the link's commands after OFFSET that the data lacks (I1). With flag 2 the records after the
+ * furthest ENDS follow, and otherwise the unapplied writes of earlier links that the link does not repeat. Frames
+ * beyond recovery's cut still count. The writes are ignored if the start has skipped anything, if they need new names
+ * whose digest has changed, or if the tail table marks the last link frame as *stale*. It does so for an incomplete
+ * copy, for missing durable writes, after --cut-aof, and after --fix-aof unless the segments are complete. */
 #include "cluster/replication/repl_received.h"
 
 #include "cluster/replication/repl_cut.h"

@@ -1,4 +1,14 @@
-/* repl_record.c: encodes, validates and summarizes records. */
+/* repl_record.c: encodes, validates and summarizes records.
+ *
+ * A record's header:
+ *
+ *   byte 0       bits 0..2 kind, 3..4 phase, 5..7 level
+ *   1, 4..7      the length of the body: its high byte, and its low 32 bits
+ *   2..3         step
+ *   8..11        sequence
+ *   12..15       database; for REPL_RECORD_GROUP, the number of writers
+ *
+ * The body of a position is its number and time, of 8 bytes each. A fence has none. */
 #include "cluster/replication/repl_record.h"
 
 #include "core/base/buf_ref_range.h"

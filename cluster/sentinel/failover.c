@@ -6,7 +6,11 @@
  *
  *   I1  Under min-replicas-to-ack, the epoch follows the term. Unless an operator forces it,
  *       a replica is chosen only by the elector for the failover's term, and is advertised only once it reports that
- *       term. */
+ *       term.
+ *
+ * The phases:
+ *
+ *   ODOWN or handover -> ELECTION -> SELECT -> [FENCE] -> PROMOTE -> AWAIT_PROMOTION -(commit)-> RECONFIGURE */
 #include "cluster/sentinel/failover.h"
 
 #include "cluster/sentinel/election.h"

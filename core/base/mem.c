@@ -5,7 +5,22 @@
  * builds bypass them, so that every block has red zones, a quarantine and a leak report; there, defragmentation moves
  * every block, which exposes any pointer that it fails to update.
  *
- * Fault injection counters are thread-local, so test threads do not affect each other. */
+ * Fault injection counters are thread-local, so test threads do not affect each other.
+ *
+ * Which memory is counted:
+ *
+ *   a client's buffers, a blocked command's arguments   uncounted; added while the client holds them
+ *   a reply                                             uncounted, whichever layer writes it
+ *   a blob                                              uncounted; added while a key stores it
+ *   the replication backlog                             uncounted; added at each tick, up to its configured size
+ *   what a report, a query or a snapshot holds          subtracted until it is freed
+ *   what an empty shard consists of                     counted for one shard, whatever their number
+ *   the Lua interpreters                                uncounted, as in Redis; script-memory-limit applies
+ *   OpenSSL and PCRE2                                   counted, through their allocation hooks
+ *   the stemmer, the JSON parser, other threads         uncounted
+ *
+ * A buffer that a feature keeps, but first fills through core/resp or buf_printf, is not counted: call buf_grow
+ * first. */
 #include "core/base/mem.h"
 
 #include "core/base/heap.h"

@@ -3,7 +3,19 @@
  *
  *   I1  A lock has at most one holder. All that a holder has done happens before the next successful sync_try_lock.
  *   I2  Each pushed node is taken once. All that its producer has done before the push happens before that take ends.
- *   I3  A stack is only taken as a whole, so it has no ABA problem. */
+ *   I3  A stack is only taken as a whole, so it has no ABA problem.
+ *
+ * These structures are not libck's:
+ *
+ *   an inbox's lanes           the sender of libck's ring reads the receiver's position, and the receiver polls one
+ *                              cache line per sender
+ *   the backoff of a push      libck's has no random part, so senders that have collided wait equally long
+ *   waiting for a lock         libck only spins; a waiter must yield the CPU to a preempted holder
+ *   scatter_gather.c's lock    either side may have many holders
+ *   spare flash regions        the pool needs a bound, and in libck's ring producers spin behind a preempted one
+ *   loading.h's barriers       a waiting shard must run its event loop
+ *
+ * A further structure from libck needs its primitives added below, and its races in test/stress/sync_stress.c. */
 #pragma once
 
 /* At -O0 libck omits `inline`, and gcc would compile hundreds of its unused functions into every unit test. */

@@ -1,5 +1,8 @@
 /* config_redo.c: the record starts with a NUL, which a valid text does not contain. Other NULs, such as those of a
- * zeroed block, are left for the parser to refuse. */
+ * zeroed block, are left for the parser to refuse.
+ *
+ * If the record does not fit on the disk, CONFIG REWRITE and ACL SAVE fail. nodes.conf and sentinel.conf are
+ * overwritten without it, because a failover needs them; a power cut can then tear them. */
 #include "core/config/config_redo.h"
 
 #include "core/base/digest/crc64.h"

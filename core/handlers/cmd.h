@@ -24,7 +24,22 @@
  * the handler adds the rest, as in `*effect_dirty_counter(&kv) += added - 1`.
  *
  * Unless noted, a function that parses, validates or stores writes the error reply itself and returns false. The
- * handler must then return without replying again. */
+ * handler must then return without replying again.
+ *
+ * The rules for effects:
+ *
+ * - Make times absolute: `SET k v EX 10` is propagated as `SET k v PXAT t`.
+ * - Propagate the result of random choices and of floating-point arithmetic: INCRBYFLOAT becomes `SET k v KEEPTTL`.
+ * - Emit one effect per key, because each shard's segment is replayed on its own. For a value that is computed from
+ *   other keys, cmd_effect_store propagates the command where a replay must give the same result, and otherwise the
+ *   value. A replay may differ if the keys are on several shards, if a source has expired but is not deleted yet, if an
+ *   earlier write was not propagated, or if the result depends on an unspecified order.
+ * - An effect is the client's command unchanged, or is built from the result. In an edited copy of the arguments, a
+ *   name could be taken for an option.
+ * - Emit nothing if nothing has changed.
+ *
+ * One refused value stops a start. So store a value in a form that its effect can express, and take each limit of a
+ * loader and its writers from one constant. Where they must differ, clients get the lower limit. */
 #pragma once
 
 #include "core/exec/key_view.h"

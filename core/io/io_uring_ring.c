@@ -9,7 +9,11 @@
  * ring is drained into `spill` until the overflow clears.
  *   I1  The submission index array, if any, is the identity mapping; liburing initializes it.
  *   I2  Freeing a slot changes its generation (modulo 2^24), which invalidates older user_data.
- *   I3  scanned - khead <= entries, and `scan` has seen every completion before `scanned` once. */
+ *   I3  scanned - khead <= entries, and `scan` has seen every completion before `scanned` once.
+ *
+ * The ring comes from io_uring_queue_init_params, because io_uring_queue_mmap of liburing 2.9 does not store its
+ * descriptor. io_uring_mlock_size is not used either: it returns 0 although Linux 6.18 charges rings to
+ * RLIMIT_MEMLOCK. */
 #include <liburing.h>
 
 #include "core/base/mem.h"

@@ -6,7 +6,11 @@
  * A key can be worth keeping although its current rate is low, as in a loop, where all hits come at one age. So its
  * value is the best ratio of hits to waiting time over all ages up to which it could be kept.
  *
- * A ghost: bits 0..13 the clock at the last access divided by AGE_UNIT, bits 14..16 uses, bits 17..31 a fingerprint. */
+ * A ghost: bits 0..13 the clock at the last access divided by AGE_UNIT, bits 14..16 uses, bits 17..31 a fingerprint.
+ *
+ * A replay teaches the model nothing, and a deletion is never a hit, because evictions reach the AOF and the replicas
+ * as deletions. The measured rates are saved only for a warm restart, and the ghosts never. Until they are learned
+ * again, keys are ranked by uses and age. */
 #include "core/keyspace/hit_model.h"
 
 #include "core/base/mem.h"

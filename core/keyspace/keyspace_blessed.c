@@ -4,7 +4,10 @@
  * cost memory for each key. So each subtable counts its blessed keys, and a search skips the subtables that have
  * nothing for it. That costs one look at the directory per 400 keys, and reads at most one subtable per key found.
  *
- *   I1  The counts of the subtables, the keyspace and the totals are exact. */
+ *   I1  The counts of the subtables, the keyspace and the totals are exact.
+ *
+ * A write gets OOM exactly when no key can be evicted. An overwritten key keeps its mark whoever writes it, so that an
+ * application can update a key that the operator has protected. */
 #include "core/keyspace/keyspace_internal.h"
 
 #include "core/base/min_max.h"

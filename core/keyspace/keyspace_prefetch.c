@@ -6,7 +6,9 @@
  *
  * Short entries are prefetched whole, assuming the average size.
  * Prefetching all long values at once would thrash the cache, so each lookup prefetches the value four lookups
- * ahead. */
+ * ahead.
+ *
+ * GCC removes calls to functions that only prefetch, so all code must use prefetch_line. */
 #include "core/keyspace/keyspace_internal.h"
 
 #include "core/base/mem.h"

@@ -17,7 +17,10 @@
  *
  * Unused lists stay for a while, because the next hash that is built field by field needs the same prefixes. A *sweep*
  * examines all lists of a pool, so it begins only when enough is unused to pay for that. Above IDLE_BYTES each new list
- * also examines a few others, so a long script cannot fill its pool with unused ones. */
+ * also examines a few others, so a long script cannot fill its pool with unused ones.
+ *
+ * A hash that arrives from another shard or database switches to the local equal list, so each count is normally
+ * written by one shard. Lists come from outside the shard's heap, because defragmentation cannot move them. */
 #include "core/value/hash_names.h"
 
 #include "core/base/keyhash.h"

@@ -19,7 +19,12 @@
  *   I1  If a has an edge to b on a level, then b has that level and an edge to a on it. No node has an edge to itself,
  *       or two edges to the same node on one level.
  *   I2  There are as many pages as the nodes need, and `pages` is NULL if there are no nodes.
- *   I3  `bytes` is the usable size of all blocks. */
+ *   I3  `bytes` is the usable size of all blocks.
+ *
+ * Edges are reciprocal (I1) because Redis loads no other graph. A removal therefore finds all who link to the node, and
+ * needs no tombstones. Equal vectors form a chain that hangs from the first of them; linked like others, they would
+ * fill the lists around them. The same commands build the same graph on every CPU: floats are added in a fixed order,
+ * without fused multiply-add, and a node's level is a hash of its name. */
 #include "core/vector/hnsw.h"
 
 #include "core/base/rng.h"

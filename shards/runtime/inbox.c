@@ -14,7 +14,21 @@
  *   producer   pushes A onto the stack            finds the stack empty, pushes B to its lane
  *   consumer                            takes A                                                takes B; gives B, A
  *
- * So the stack does not count as drained until the lanes have been read (is_taking). */
+ * So the stack does not count as drained until the lanes have been read (is_taking).
+ *
+ * Memory order, with the instructions on aarch64:
+ *
+ *   order                                     so that                                         by
+ *   filling a message, then its push          the consumer sees its contents                  dmb ishst, dmb ish
+ *   reading a message, then pushing it back   a reply is not reused while it is read          dmb ish
+ *   filling a slot, then the tail             the consumer sees both                          stlrb, ldar
+ *   reading a slot, then reusing its credit   no slot is overwritten early                    the next push
+ *   setting is_taking, then the exchange      who sees the empty stack sees the flag          dmb ish, ldar
+ *   reading tails, then clearing is_taking    a take misses a reply that saw it cleared       stlrb, ldarb
+ *
+ * A tail is stored as a byte and loaded as part of an aligned word. C leaves that undefined, but x86-64 and aarch64
+ * define it. A linked MPSC queue would not do for the stack: a producer that is preempted between swapping the tail and
+ * linking hides later pushes. */
 #include "shards/runtime/inbox.h"
 
 #include "core/base/mem.h"

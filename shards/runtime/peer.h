@@ -1,4 +1,4 @@
-/* peer.h: the one way to connect to another server, a *peer* (docs/design/connections.md).
+/* peer.h: the one way to connect to another server, a *peer*.
  *
  * The caller says what the connection is for, and that decides which directives apply. Authentication (resp_auth.h) and
  * timeouts belong to the caller's protocol. */

@@ -3,7 +3,18 @@
  *   I1  The clock is incremented for a stamp only after it has been seen ready. Several threads may do so; the first
  *       compare-and-swap wins, and the other numbers stay unused.
  *   I2  A thread accesses a stamp only while it holds a reference. A late compare-and-swap could otherwise give an old
- *       number to the next multicast at the same address. */
+ *       number to the next multicast at the same address.
+ *
+ * Memory order. Spin, the simulator and QEMU reorder no accesses, so this table is the evidence for aarch64:
+ *
+ *   order                                     so that                                         by
+ *   last push, then ready                     whoever numbers the stamp publishes all parts   stlr, ldar
+ *   ready, then increment                     who sees a later number finds no open stamp     ldaddal
+ *   increment, then storing the number        a number implies all earlier increments         casal, ldar
+ *   reading the clock, then a single push     its receiver sees all parts up to that number   ldar
+ *   reading a stamp, then the second read     the watermark is complete                       ldar
+ *   a push, then the next read of the clock   a connection's commands get rising numbers      dmb ish
+ *   using a stamp, then freeing it            no late access reaches the next stamp there     ldaddal */
 #include "shards/runtime/stamp.h"
 
 #include "core/base/mem.h"

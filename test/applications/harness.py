@@ -1,6 +1,19 @@
 """Runs unmodified applications against a server, for test_applications.py and bench/compare/application_costs.py.
 
 An application is a row of APPLICATIONS and a driver.
+
+A driver uses one application through its public interface, and checks every result. It starts in an empty directory,
+with the server's port as its argument and its address in REDIS_URL. It reads lines of the form `STEP COUNT`, and prints
+`STEP: ok` after each, or exits. Its workers must stay in its process group, and write to its standard error.
+
+    features  tries what the ordinary work leaves out, such as delays and retries; runs first or not at all
+    work      repeats the application's ordinary operation COUNT times; the benchmark measures it
+    browse    optional: reads COUNT items through the cache, by Zipf, and prints the misses
+    postpone  optional: runs COUNT jobs, schedules as many for the next day, and prints how many have not run
+    audit     optional: prints how many of those scheduled jobs are missing
+
+An application's package goes into cmake/setup.sh or package.json. Each has its default settings, except that Celery has
+two workers, and rspamd loads only the modules that need no Internet.
 """
 
 import contextlib

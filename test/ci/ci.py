@@ -6,6 +6,13 @@
 A failing stage does not stop later ones, so one run shows every problem. A stage that fails without a failing test, such
 as a build, counts as one failure, and so does a skip that skips.py does not accept. The last line is `N passed, M failed`:
 Criterion tests, other test programs, pytest cases, and rule and model checks, each counted once per execution.
+
+The long tier prints its seed with each stage; BASALT_SEED repeats it. BASALT_FUZZ_SECONDS is the time per fuzz target,
+and BASALT_ROOTS the directory in which the portability stages keep their Debian roots.
+
+In CI, a failed check of UBSan appears as an ASan report of the signal ILL (TRAP on Arm), with its file and line;
+`cmake/test.sh long asan` shows the check and its values. UBSan's checks of pointers run only there, because they
+compile slowly. The sanitizer and fuzz builds start early, at idle priority.
 """
 
 import argparse

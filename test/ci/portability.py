@@ -5,6 +5,15 @@ Each system is a minimal root made by debootstrap, with a checkout of HEAD in /s
 The roots that build also get the tools of cmake/toolchain.sh. Those that only install the result do not.
 Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git, debootstrap and micromamba;
 the package and guides targets also need systemd-nspawn (systemd-container).
+
+The targets, each also a stage of the long tier:
+
+    debian12, debian13, testing  cmake/run.sh starts a server on io_uring that passes a smoke test
+    aarch64                      under QEMU, the NEON kernels and the cross-compiled server; not Arm's memory ordering
+    NAME-package                 lintian, coexistence with Debian's Redis, and the services under systemd
+    NAME-guides                  a user with sudo runs the commands of the guides, also after mistakes
+    NAME-tarball                 the tarball, built on Debian 12, runs in a bare root
+    NAME-test                    cmake/test.sh passes
 """
 
 import argparse

@@ -1,4 +1,11 @@
-"""What a module of Redis adds to the differential tests in Python: modules/NAME.py."""
+"""What a module of Redis adds to the differential tests in Python: modules/NAME.py.
+
+The file is optional, is named after the module in lower case, and may define:
+
+    COMPUTED              maps a variable of the templates, as bytes, to a function of the generator that returns its value
+    MODES                 maps a comparison mode to a function of the parsed reply that returns what is compared
+    RECORDED_DIFFERENCES  for a documented difference in a recorded episode: maps a command and Basalt's reply to Redis's
+    adjust_metadata       f(name, info, doc) removes documented differences from COMMAND INFO and COMMAND DOCS, in place"""
 
 import functools
 import importlib

@@ -1,4 +1,29 @@
-"""Runs command scripts and compares the replies of two servers."""
+"""Runs command scripts and compares the replies of two servers.
+
+A section starts with `== title` and runs on an empty server. Each line is a command in redis-cli's syntax. Replies must
+match byte for byte, apart from the hint that ends an error of CONFIG SET, unless the line starts with a mode:
+
+    ~unordered   arrays, sets and maps in any order
+    ~near:N      integers, also inside arrays, may differ by N; -1 and -2 must match exactly
+    ~close:N     numbers in doubles and strings may differ by N, relatively above 1; ~MODE+close:N applies a mode first
+    ~type        only the reply's type
+    ~shape       nested types and lengths
+    ~hello       like ~shape, without the list of modules
+    ~categories  ACL categories, without those of modules
+    ~payload     a DUMP payload without its version and checksum
+    ~code        only the first word of an error
+    ~scan        iterates a SCAN to the end, and compares the set of keys
+
+Directives:
+
+    @on NAME           sends the following lines on this connection, opened on first use; the default is `main`
+    @sleep MS          sleeps
+    @read N            reads and compares N more replies or messages (default 1)
+    @raw "bytes"       writes raw bytes; compares the response and whether the server has closed the connection
+    @only resp2|resp3  restricts the section to one protocol
+    @no-events REASON  the section's notifications and dirty counter are not compared
+    @cleanup COMMAND   always runs at the end of the section; the reply is not compared
+    @module NAME       the file is compared with a Redis that has loaded that module alone"""
 
 import re
 import time

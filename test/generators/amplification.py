@@ -7,6 +7,11 @@ work         A step may take WORK_FLOOR, plus work that is linear in the request
              or must serve other clients after `busy-reply-threshold`. Both poll, and so end the step. This needs work_counter.py's build.
 memory       The process may grow by `maxmemory`, the output limit and MEMORY_FLOOR, plus memory that is linear in the request.
 full server  The commands that a full server allows may not take it much further over `maxmemory`.
+
+The server's limits are low, which makes faults cheap to find. So a command passes if it polls after
+`busy-reply-threshold`, if `command-work-limit` refuses it, or if its reply ends at the output limit, whatever it would
+cost with the defaults. Code in shared libraries is not counted, apart from copying and filling memory. The search does
+not multiply keys, indexes or connections.
 """
 
 import collections

@@ -1,4 +1,8 @@
-"""Copies values from one server to another by DUMP, replication and an RDB file, and reads each copy back (README.md#formats)."""
+"""Copies values from one server to another by DUMP, replication and an RDB file, and reads each copy back.
+
+The values go from Basalt to each peer, and from each peer through Basalt to another one, with default, raised and
+lowered limits of the encodings. Peers run with `sanitize-dump-payload yes`. A failure names the keys, such as
+`hash-value:length=64`. Strings above 2 MiB and the types of modules are not swept."""
 
 import contextlib
 import shutil

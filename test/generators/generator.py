@@ -3,6 +3,10 @@
 An episode concentrates on one command, its focus. It takes its keys and its first writes from a scene, and continues with steps
 that are built from the syntax or copied from examples, and then mutated. Each episode draws its own rates and a few extreme
 values, so that the same odd value meets several commands (swarm testing). Nothing here names a command or a type.
+
+A test fails if the server accepts no generated form of some command. Complete its syntax in core/command/docs, or add a
+line to examples.txt; LEFT_OUT in examples.py lists the exceptions. A seed gives other commands once a command or an
+example is added, so a regression test holds the shrunk sequence.
 """
 
 import collections

@@ -1,4 +1,9 @@
-"""Compares what a command or a background job costs with few shards and with many."""
+"""Compares what a command or a background job costs with few shards and with many.
+
+An accepted form of each command, and each job of growth_jobs.py, runs on 4 shards and on 64. The costs are the messages
+between shards, the basic blocks of all shards, and memory. A command may cost a tenth more, and a job half as much
+again, plus a small constant. Whatever grows more is in GROWING, with its reason, and still may not grow faster than the
+shards. Only `cmake/test.sh long shard-costs` runs the jobs and compares the work."""
 
 import binascii
 import contextlib

@@ -3,6 +3,9 @@
 Two servers run the same steps, except for those that build the hidden keys. If the user has no access to these keys, their values
 differ or the second server lacks them. If it may write them, they have the same types, names and sizes, but other digits.
 The user must get the same replies from both, apart from the exceptions in SECURITY.md.
+
+A difference counts only if it follows the hidden keys in eight more runs, with the servers changing roles. So replies
+that are random or hold counters are not judged, and neither is timing.
 """
 
 import itertools

@@ -4,6 +4,8 @@ The allocator's count, used_memory, knows neither the keyspace's sum nor the siz
 
 Each episode runs twice. First, copies of it fill an empty database, which is recounted at once: that finds a type whose size is wrong.
 Then it runs on the aged servers, which keep their data for the whole search and are recounted at its end: that finds a sum that drifts.
+
+A finding on an aged server is not shrunk. Repeat it with the search's first seed and its number of episodes.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""Runs the episodes of a check, shrinks those that fail, and groups the findings."""
+"""Runs the episodes of a check, shrinks those that fail, and groups the findings.
+
+Two outcomes do not fail a search. An episode is *abandoned* if a reply takes longer than --patience or exceeds the
+output limit, or if a key expires while it is compared. A finding is *not repeatable* if it does not occur three times
+in a row; a crash always counts."""
 
 import collections
 import itertools

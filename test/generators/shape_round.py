@@ -1,4 +1,10 @@
-"""Runs one shape on a server with a flash tier or compression, beside an oracle that has everything in RAM."""
+"""Runs one shape on a server with a flash tier or compression, beside an oracle that has everything in RAM.
+
+Always, each reply must come in time, memory must stay within its bounds, no shard may wait for the device unexpectedly,
+and deleting all keys must free the whole file. Whether the server *has room* is calculated from the shape. With room,
+each reply is the oracle's, and nothing is evicted or gets OOM. Without, a reply may be a miss if the policy may evict
+the key, and only requests that add data get OOM, never half-way. A seed repeats the commands, but not the server's
+timing or sampling."""
 
 import collections
 import concurrent.futures

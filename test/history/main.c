@@ -8,7 +8,12 @@
  * recovered state is checked too (crash.h). With --noise, more connections send administrative commands, except
  * beside the admin-* workloads, which do that themselves.
  *
- * Exit status: 0 consistent, 1 anomaly (described on stdout), 2 usage error, 3 connection or protocol error. */
+ * Exit status: 0 consistent, 1 anomaly (described on stdout), 2 usage error, 3 connection or protocol error.
+ *
+ * With --replica-port, some clients of a `registers` workload read from a replica, and must see a growing prefix of the
+ * primary's order. pytest builds this program; by hand:
+ *
+ *   cc -std=c23 -D_GNU_SOURCE -O2 -pthread -I. -o history $(find test/history test/workloads -name '*.c') */
 #include "test/history/recorded.h"
 #include "test/history/selftest.h"
 #include "test/history/traffic_driver.h"

@@ -25,7 +25,10 @@
  * Safety: of the data of any two acknowledgements, one contains the other, unless a possible loss was reported between
  * them. That is reported only if fewer than a quorum of the members have kept their data.
  * Progress, with PROGRESS: from every state, one more election leads to an acknowledgement, among any two nodes that have
- * kept their data or among all three; with SETTING, among all three. This holds even if only one of them may be promoted. */
+ * kept their data or among all three; with SETTING, among all three. This holds even if only one of them may be promoted.
+ *
+ * Not modelled: more nodes or groups, the setting 0, newcomers, provisional terms, estimates, timers, and progress
+ * during a change of the membership. A fetch is one step with the decision for it. */
 #ifndef MEMBERS
 #define MEMBERS 7 /* the first membership, a bit per node */
 #endif

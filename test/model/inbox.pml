@@ -62,7 +62,10 @@
  *
  * Owners sleep only with -DSLEEPS. Without it the search covers more pipelines, and loses no order of execution: a
  * visit is a receive, which an owner that is awake may do at any time. Every macro tested with #ifdef that is not
- * named here injects a bug; run.sh checks that each is detected. */
+ * named here injects a bug; run.sh checks that each is detected.
+ *
+ * Not modelled: replies, two-phase transactions, more than two shards, and more than two multicasts. The three largest
+ * pipelines of `run.sh long` use bitstate hashing, and are not exhaustive. */
 #define AWAKE  0
 #define ASLEEP 1
 #define HELD   2

@@ -10,7 +10,9 @@
  *   C2  Reads the lanes, one after the other, and then clears `taking`.
  *   C3  Gives the lanes' messages before those of the stack.
  *
- * The assertions are I1 to I3 of inbox.h. Every macro tested with #ifdef injects a bug. */
+ * The assertions are I1 to I3 of inbox.h. Every macro tested with #ifdef injects a bug.
+ *
+ * Not modelled: weak memory ordering, and full lanes, which delivery_test.c covers. */
 #ifndef EACH
 #define EACH 2
 #endif

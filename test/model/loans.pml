@@ -13,7 +13,9 @@
  *
  * Safety: each key sees the requests in the order of their places. Progress: no state is stuck before all have run, the
  * oldest borrower is never wounded, and no borrower fails without end. ALTERNATE_ORDERS explores less. Every other
- * macro tested with #ifdef injects a bug; run.sh checks that each is detected. */
+ * macro tested with #ifdef injects a bug; run.sh checks that each is detected.
+ *
+ * Not modelled: the messages between a coordinator and an owner, subscribers, and flash. */
 #define N 3
 #define KEYS 2
 #define NOBODY N

@@ -11,7 +11,9 @@
  *
  * In any state the primary may die, and then all that was sent arrives; or the streams may break, and then any prefix of
  * each does. Safety: the cut holds whole requests and a prefix of each log, and in the first case all that was
- * acknowledged. Every macro tested with #ifdef injects a bug; run.sh checks that each is detected. */
+ * acknowledged. Every macro tested with #ifdef injects a bug; run.sh checks that each is detected.
+ *
+ * Not modelled: full sockets, rounds and fences. */
 #define N 5
 #define BIT(i) (1 << (i))
 #define BEFORE(i) (BIT(i) - 1)

@@ -15,7 +15,15 @@
  *
  * All the while, group/terms.c checks who acknowledges writes, and whom the epochs name.
  *
- * See seeds.h for usage. */
+ * See seeds.h for usage.
+ *
+ * SIM_STEPS, SIM_FAULTS, SIM_LAYOUTS and SIM_PERSISTENCE select rows of the tables by names, separated by commas.
+ * SIM_FAULTS=none gives rounds without faults, and SIM_ACKS=yes or no only runs with or without min-replicas-to-ack.
+ * Memory addresses affect some runs, so try a seed several times.
+ *
+ * The simulated operator has only commands, INFO, files and signals. A system call that group/system_calls.c does not
+ * wrap reaches the real machine. Not simulated: TLS, host names, clocks of different speeds, a changed `dir`, and Redis
+ * or Valkey nodes. Leaks are not found, because a killed process frees nothing. */
 #include "test/sim/group/moment.h"
 #include "test/sim/group/round.h"
 #include "test/sim/group/terms.h"

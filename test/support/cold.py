@@ -1,4 +1,8 @@
-"""The modes in which every Basalt server makes each value cold after each command: `pytest --flash`, `--compress`, or both."""
+"""The modes in which every Basalt server makes each value cold after each command: `pytest --flash`, `--compress`, or both.
+
+A test that sets flash-dir or compression-enabled itself keeps its own setting. With --flash, a run fails if its servers
+have read nothing from flash, and a test fails if a shard has waited for the device unexpectedly
+(flash_unexpected_reads)."""
 
 import collections
 import contextlib

@@ -1,4 +1,15 @@
-"""The rows of core/types/types.def, and the samples of test/types/samples."""
+"""The rows of core/types/types.def, and the samples of test/types/samples.
+
+A sample is named after its type's prefix. Each line is a section and a command, which must neither fail nor empty the
+key:
+
+    create  runs once; optional
+    fill    runs as many times as the size
+    change  runs during snapshots, in scripts that are rolled back, and so on
+    read    compares two values, with DEBUG DIGEST-VALUE; its reply must not vary, and must show what the digest leaves out
+    peer    optional; replaces the digest and `read` where a value is compared with Redis's
+
+%k is the key, %s the size, %n a random number from 1 to below it, %c a counter and %t a random text."""
 
 import itertools
 import random

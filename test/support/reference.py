@@ -6,6 +6,10 @@ result is read from test/compat/recorded, which has one line per result: its nam
 texts are digests.
 
 Each of Redis's modules is a reference of its own: a server with that module alone, and a subdirectory of recordings.
+
+After changing a script, a template or a table of cases, record again with `pytest test --record`, or with one file or
+-k. Only results that have changed are rewritten, so delete a file of recorded/ first to drop those of removed tests. To
+record a module's results, list its .so file in BASALT_PEER_MODULES, and add --module NAME.
 """
 
 import base64

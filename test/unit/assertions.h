@@ -2,7 +2,10 @@
  * before each unit test, so tests use Criterion's names and arguments.
  *
  * Criterion's own macros expand to the whole code that reports a failure, and call the library for each assertion that
- * holds. These expand to one test and one call on failure. Assertions that hold are therefore not counted. */
+ * holds. These expand to one test and one call on failure. Assertions that hold are therefore not counted.
+ *
+ * Criterion's parameterised tests cannot hold pointers in position-independent executables, so loop over a static table
+ * instead. Criterion aborts under TSan, so tests with threads are plain programs in test/stress. */
 #pragma once
 
 #include <criterion/criterion.h>

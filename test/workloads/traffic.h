@@ -6,7 +6,15 @@
  * recovered data alone, and the round continues with the setup.
  *
  * The driver only moves bytes. It must not call two functions of one round at the same time. Allocation failures
- * abort. */
+ * abort.
+ *
+ * To continue after a crash, a workload notes in round->known what replies have shown. The driver passes back the
+ * numbers that must be durable under the appendfsync policy, and `recover` compares the data with them.
+ *
+ * A new workload needs a row in test/history/workload.c, a struct workload in test/sim/harness/traffic_driver.c, and a
+ * place in a simulator. Put the hash tags $A to $D into its key names: the simulator places them on distinct shards. To
+ * cover another administrative command, add a row to `kinds`, `steps`, `fences` or `noises`, and run the workload
+ * against Redis first. */
 #pragma once
 
 #include <stddef.h>

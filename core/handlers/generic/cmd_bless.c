@@ -1,6 +1,6 @@
 /* cmd_bless.c: BLESS SET, CLEAR, GET and HELP. BLESS SCAN is in cmd_scan.c.
  *
- * The mark is a flag of the entry, so these commands need no value from flash (docs/design/eviction.md). Source: the
+ * The mark is a flag of the entry, so these commands need no value from flash. Source: the
  * documentation of Redis 8.12.
  *
  * The mark stays through any write to its key, including SET, a STORE and RESTORE REPLACE, and ends with the key.

@@ -15,7 +15,11 @@
  *       ignored here, and for which an older replica would refuse the index.
  *
  * The errors "Index already exists" and "Unknown Index name" have no error code, because clients compare the whole
- * text. */
+ * text.
+ *
+ * Redis's formats have no place for the name of a TEMPORARY index's creator, so it travels in the option PAYLOAD_FIELD.
+ * Users are not replicated, so a promoted replica keeps the keys of an expired index, unless it has a user of that name
+ * who may delete them. */
 #include "core/search/catalog/cmd_ft_define.h"
 
 #include "core/base/mem.h"

@@ -3,7 +3,7 @@
  * Such an index leaves a key out until it is written. But FT.ALTER, SWAPDB and a new key placement replace an index by
  * an empty one, which must scan. So a set of names passes from one handle to the next, and tells a scan which keys to
  * take. A new index lists the keys that have been written. One that is loaded lists the skipped keys instead, which
- * arrive with a *skip mark* (docs/design/loading.md).
+ * arrive with a *skip mark*.
  *
  * Indexes that are loaded together share one set, which has the *rank* of the oldest index that skips each key.
  * Otherwise a restart would need memory for keys times indexes, where the running server has needed none.

@@ -17,7 +17,10 @@
  *
  *   I1  A CHAIN has at least two operands. Each operand after the first has an operator.
  *   I2  A call has a number of arguments that its function accepts.
- *   I3  One evaluation processes at most SEARCH_EXPR_BYTES_MAX bytes, or else fails. */
+ *   I3  One evaluation processes at most SEARCH_EXPR_BYTES_MAX bytes, or else fails.
+ *
+ * To add a function, add a row to the table in search_expr_functions.c. The filters of vector sets are another
+ * language. */
 #include "core/base/min_max.h"
 #include "core/search/expr/search_expr_internal.h"
 

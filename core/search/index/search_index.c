@@ -24,7 +24,11 @@
  *   I1  There is one posting for each distinct term or value in a slot of an indexed field, for each absent slot
  *       with INDEXMISSING, and for each expiry time. There is no other posting of a document.
  *   I2  The list of a stem has exactly the words whose field `stem` names it.
- *   I3  `length` is the sum of the lengths of all documents. Each byte counter is the sum of its allocations. */
+ *   I3  `length` is the sum of the lengths of all documents. Each byte counter is the sum of its allocations.
+ *
+ * Throughout core/search, a function that fails appends the text of an error reply, without the `-`, to its argument
+ * `why`, and changes nothing else. Long work runs in steps, each of which charges a budget and always makes
+ * progress. */
 #include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"

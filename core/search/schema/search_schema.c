@@ -15,7 +15,9 @@
  *
  *   I1  A schema under construction can be freed at any point.
  *   I2  A complete schema has at least one prefix and one field. Without PREFIX, the prefix is the empty string.
- *   I3  The arguments that describe a complete schema can always be parsed again. */
+ *   I3  The arguments that describe a complete schema can always be parsed again.
+ *
+ * A new option must be parsed here or in search_field.c, described in search_describe.c, and saved in search_rdb.c. */
 #include "core/search/schema/search_schema.h"
 
 #include "core/base/dynarray.h"

@@ -1,5 +1,8 @@
 /* rdb_json.c: a document is one string: its text in encoding 3, or CBOR in encoding 4, which Redis 8.8 writes. Basalt
- * writes 3, which every Redis 8 and Valkey's JSON module read. */
+ * writes 3, which every Redis 8 and Valkey's JSON module read.
+ *
+ * The format needs the length first, and keeping that exact would slow every write. So a large document keeps an upper
+ * bound, is written in steps, and is padded with spaces. */
 #include "core/base/min_max.h"
 #include "core/json/json_write.h"
 #include "core/rdb/rdb_module.h"

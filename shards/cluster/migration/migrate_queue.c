@@ -1,6 +1,9 @@
 /* migrate_queue.c: runs the MIGRATE jobs on shard 0.
  *
- * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it. */
+ * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it.
+ *
+ * In Redis 8.8, a MIGRATE that has timed out can still take effect seconds later, because the kernel retransmits its
+ * RESTORE from the closed socket. That is the reason for I5 of migration.h. */
 #include "core/base/mem.h"
 #include "core/config/sections/replication.h"
 #include "shards/cluster/migration/migrate_internal.h"

@@ -14,7 +14,19 @@
  *   I3  shard->current is the request while its handler runs, and has its previous value afterwards, so calls can nest.
  *
  * call_run is inlined into its callers, which pass most of struct call as constants. The common path therefore pays
- * nothing for the other kinds of call. */
+ * nothing for the other kinds of call.
+ *
+ * The ways in which a command gets here, which test/e2e/shards/test_call_matrix.py covers:
+ *
+ *   execute_request            a local command, a batch, each part of a fan-out, a SCAN or a one-phase EXEC
+ *   lock_wait_run              any of these after a key lock; an EXEC with subscribers on other shards
+ *   execute_one_key            a blocking pop that tries one of its keys
+ *   txn_call                   lent keys
+ *   borrow_main                borrowed keys
+ *   txn_global_call            a global transaction
+ *   nested_run                 a command of EXEC or of a script
+ *   retry_command              a blocked command whose key is ready
+ *   busy_commands_run          SCRIPT KILL and the like, during a busy script */
 #include "shards/execute/command/call.h"
 
 #include "core/base/keyhash.h"

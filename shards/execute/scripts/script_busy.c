@@ -24,7 +24,11 @@
  *
  *   I1  Only the running work changes the word from or to 0, and server->busy_shards counts the nonzero words.
  *   I2  The first write and the kill both compare-and-swap the whole word, including the run number. So a script is
- *       never killed after it has written, and a kill never hits the next script. */
+ *       never killed after it has written, and a kill never hits the next script.
+ *
+ * A killed transaction still runs its writes, and starts its scripts that may write. From one threshold after the kill,
+ * a script that has not written is stopped at its second check. Only scripts that are known to be fast run during a
+ * visit; if one turns out slow, both shards stall and reply BUSY. */
 #include "shards/execute/scripts/script_busy.h"
 
 #include "core/base/mem.h"

@@ -1,4 +1,11 @@
-/* borrow_hints.c: a table of small buckets. A new hint displaces the one of its bucket with the least credit. */
+/* borrow_hints.c: a table of small buckets. A new hint displaces the one of its bucket with the least credit.
+ *
+ * One failed attempt sets a script's hint, and BORROW_HINTS_CREDIT calls in a row that did not need it clear it. The
+ * declared keys that the script really uses are borrowed together before it begins, so the calls on one queue wait for
+ * each other before they have done any work. Once templates (name_templates.h) have predicted all keys of as many
+ * calls, the script runs as an attempt on those keys. It still borrows now and then, because only a borrower notices
+ * that a predicted key is no longer used. It also borrows for a moment after any recall: attempts recall loans, so a
+ * predictable producer would keep rolling back its queue's consumer. */
 #include "shards/execute/txn/borrow_hints.h"
 
 #include "core/base/keyhash.h"

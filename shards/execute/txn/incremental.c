@@ -8,7 +8,11 @@
  * wait, as for a lent key. A read that can resume *gives way* to them after each slice, by moving to the end of the
  * key's queue. If they change its value, the read restarts as a new request, which is possible because its connection
  * waits for it. After INCREMENTAL_RESTARTS_MAX restarts it keeps the lock, so that it ends even under a stream of
- * changes. request.retry_count counts the restarts. */
+ * changes. request.retry_count counts the restarts.
+ *
+ * A long write takes effect before its first slice, and the slices only choose links in lists that are already
+ * allocated. So it holds no place open in the logs, and cannot fail later. In MULTI and scripts, a long command runs in
+ * one piece. */
 #include "shards/execute/txn/incremental.h"
 
 #include "core/base/attr.h"

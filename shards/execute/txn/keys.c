@@ -2,7 +2,16 @@
  *
  * Compressed values need no fetch, but the replies of many clients could hold them all in their plain form. So a
  * request that expands much is charged for that. With a flash tier its fetch has that charge, and otherwise a
- * reservation. */
+ * reservation.
+ *
+ * With a flash tier some key is nearly always locked, so these rules differ from those of a server without one:
+ *
+ * - Lazy expiry goes on while only reads wait, because they have no place in the logs.
+ * - Under a volatile policy, locked keys do not count as evictable, or the server could grow without limit.
+ * - A script that may use undeclared keys waits only for its declared ones, and not for the shard lock.
+ * - A push that wakes a blocked BLMOVE takes the shard lock if it must wait, so that the move follows it directly.
+ * - The requests behind a read run one slice at a time, because a whole pipeline can arrive during the read.
+ * - A single shard uses a global transaction where several would. */
 #include "shards/execute/txn/keys.h"
 
 #include "core/base/mem.h"

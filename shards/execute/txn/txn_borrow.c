@@ -11,7 +11,14 @@
  *   I4  Its time is fixed from its first use of a key or of TIME. It fails if one of its keys has expired between that
  *       time and a later grant, or if TIME has told a previous user of one of its keys a later time.
  *   I5  It runs only while it has a loan, or while no shard lock is pending on its coordinator. So a global
- *       transaction that has all its shard locks never waits for the baton of a shard that runs a borrower. */
+ *       transaction that has all its shard locks never waits for the baton of a shard that runs a borrower.
+ *
+ * Subscribers are not borrowed. They are counted without a lock, and again when the borrower takes its place; if the
+ * number has changed, it is retried. The functions of a library share its variables, so a coordinator has one
+ * borrower with functions at a time. A script cannot be suspended while it is busy, inside a finalizer or an
+ * operator's metamethod, or while its VM holds a quarter of script-memory-limit. It is then retried with the keys
+ * that it has named so far. Any shard lock recalls all loans of its shard, so frequent calls of SCAN or DBSIZE
+ * repeat some scripts. */
 #include "shards/execute/txn/txn_borrow.h"
 
 #include "cluster/view/redirect.h"

@@ -7,7 +7,11 @@
  *   I3  The transaction is freed when all parts have replied, so it outlives each part's run.
  *   I4  Part 0 runs every PUBLISH, so it is counted and propagated once. Other parts only deliver copies.
  *
- * Waiting cannot deadlock: the other parts report as soon as older requests have left their keys. */
+ * Waiting cannot deadlock: the other parts report as soon as older requests have left their keys.
+ *
+ * Replicas get one MULTI in the client's order; from the 65,536th command on, only the order on each shard is kept.
+ * With keyspace events on, an EXEC that publishes to a subscriber does not run in one phase, because its message could
+ * overtake the event of an earlier command on another shard. */
 #include "shards/execute/txn/txn_one_phase.h"
 
 #include "core/base/mem.h"

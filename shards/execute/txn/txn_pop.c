@@ -3,7 +3,9 @@
  *   I1  The probes and the request are parts of one multicast, and each waits for its key's lock. So all of them see
  *       their key at one point of the serial order.
  *   I2  The probes are queued before the request, which locks the names of all its keys and waits for them.
- *   I3  A key whose last write is not committed counts as present, because the reply would not wait for that write. */
+ *   I3  A key whose last write is not committed counts as present, because the reply would not wait for that write.
+ *
+ * A pop that its first key serves costs two messages, its second six, and each further empty key three more. */
 #include "shards/execute/txn/txn_pop.h"
 
 #include "core/base/keyhash.h"

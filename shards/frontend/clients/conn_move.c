@@ -20,7 +20,11 @@
  *   I4  A hold ends by a deadline. The replies may never leave: a command may block, and a client may read only after
  *       it has written a whole pipeline.
  *   I5  Step 2 comes in a later iteration than step 1, so all that the connection's commands have left to the end of
- *       the iteration, such as their lines for MONITOR, is sent before it. */
+ *       the iteration, such as their lines for MONITOR, is sent before it.
+ *
+ * A connection stays if other shards send it messages unasked: for subscriptions, tracking, MONITOR or replication.
+ * Forwarding those would let a reply overtake an earlier invalidation. It also stays on a shard port. Its load still
+ * counts, so other connections leave its shard. */
 #include "shards/frontend/clients/conn_move.h"
 
 #include "core/base/mem.h"

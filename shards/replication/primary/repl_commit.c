@@ -16,7 +16,12 @@
  *   I2  `ends` holds only offsets of the history that this server is writing. It is emptied before another can begin.
  *   I3  A full list replaces its last entry by a later one. That delays replies but releases none early.
  *   I4  A demotion lifts COMMIT_REPLICAS only by commit_abandon. That follows the round with the last writes, so none
- *       of them runs unchecked. A primary whose setting goes to 0 releases its replies instead. */
+ *       of them runs unchecked. A primary whose setting goes to 0 releases its replies instead.
+ *
+ * With min-replicas-to-ack, a replica counts if it is online, uses PSYNC and announces a port; of several connections
+ * with one address, only the latest does. Messages and expiry do not wait: a message is not data, and a promoted
+ * replica expires the key itself. An eviction counts as a write. After a promotion or a start, all reads wait until
+ * enough replicas have reached the primary's offset, because it may hold writes that no other node has. */
 #include "shards/replication/primary/repl_commit.h"
 
 #include "core/base/dynarray.h"

@@ -4,12 +4,15 @@
  * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
  * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
  * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
- * To replicas that accept it, each shard sends its own blocks of a stream on its senders (docs/design/full-sync.md). A
- * file always travels on the link (docs/design/full-sync.md).
+ * To replicas that accept it, each shard sends its own blocks of a stream on its senders. A
+ * file always travels on the link.
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
- *   I3  a sync is freed when it is no longer primary->sync and no session refers to it. */
+ *   I3  a sync is freed when it is no longer primary->sync and no session refers to it.
+ *
+ * The scan waits for the replicas, but writes do not. Two diskless replicas never share a streamed snapshot, because
+ * each could be in the middle of a block that the other holds up. Nor do replicas with and without shard streams. */
 #include "shards/replication/primary/repl_sync.h"
 
 #include "cluster/replication/repl_types.h"

@@ -11,7 +11,13 @@
  *   I2  A link is DOWN only when all its work has finished.
  *   I3  After a failed command the data matches no offset, since later commands may have run. The history is dropped.
  *   I4  Failures that can repeat delay the next link, so that the primary does not take snapshots in a loop.
- *   I5  While rounds run, only their progress counts as input, so a stalled shard stream looks like a stalled link. */
+ *   I5  While rounds run, only their progress counts as input, so a stalled shard stream looks like a stalled link.
+ *
+ * The delay of I4 starts at one second and doubles up to a minute, or up to ten times the duration of the last full
+ * sync. A link that lasts that long resets it, and so does REPLICAOF. A lost connection is retried within a second,
+ * because it usually resumes without a snapshot. A replica announces the newest version of Valkey, which would
+ * otherwise end a sync at the first newer value and say why only in its own log. It does not announce `capa
+ * inband-repl`. */
 #include "shards/replication/replica/replica_link.h"
 
 #include "cluster/replication/repl_cut.h"

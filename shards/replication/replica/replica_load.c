@@ -13,7 +13,12 @@
  *       follow old data, no file gets a partial data set, and no older snapshot replaces the received one.
  *   I4  while `pending` is not 0, the background thread owns `file` and `writing`, or each shard owns its part and may
  *       read `loader`, `config`, `indexes`, `step` and `is_accepted`. Messages order this.
- *   I5  if the load fails after the flush, the files keep the old data. */
+ *   I5  if the load fails after the flush, the files keep the old data.
+ *
+ * Verifying decodes no values, which would double the work. So a file with a correct checksum but an undecodable value
+ * leaves memory empty. The AOF and all saves then stay off until a sync succeeds. Meanwhile the replica buffers new
+ * writes, by default up to a sixteenth of the data, and the primary holds the rest. If that buffer was full and the
+ * link ended within ten seconds, the next full sync may buffer as much as Redis would. */
 #include "shards/replication/replica/replica_load.h"
 
 #include "core/base/heap.h"

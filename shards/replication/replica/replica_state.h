@@ -1,4 +1,4 @@
-/* replica_state.h: the state of the replica's side of replication (docs/design/replication.md), and the events that it
+/* replica_state.h: the state of the replica's side of replication, and the events that it
  * reports. */
 #pragma once
 
@@ -130,7 +130,7 @@ struct replica {
     unsigned
         repeated_syncs; /* consecutive full syncs with that ID, none of which has led to a lasting link */
     unsigned
-        failures; /* consecutive links that ended with a fault that may repeat (docs/design/full-sync.md) */
+        failures; /* consecutive links that ended with a fault that may repeat */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
     bool has_synced_keys; /* it has synced with its primary in this process, and is not known to be empty */
@@ -147,7 +147,7 @@ struct replica {
     size_t buffered_peak_bytes;                      /* of replica_link_buffered_bytes */
     uint64_t old_data_bytes;                         /* used memory when the full sync began */
 
-    /* Shard streams (docs/design/replication.md). */
+    /* Shard streams. */
     struct replica_streams *streams; /* of this link, or NULL */
     struct replica_rounds *rounds;   /* whose descriptors have been read, until they are applied; or NULL */
     unsigned last_coordinator;

@@ -1,4 +1,4 @@
-/* repl_acceptor.h: runs cluster/acceptor in the server (docs/design/failover.md).
+/* repl_acceptor.h: runs cluster/acceptor in the server.
  *
  * Thread: the holder of shard 0's baton. */
 #pragma once

@@ -7,7 +7,10 @@
  *   I1  The budget's `bytes` is the sum of its loans, apart from updates in progress. It publishes no other data.
  *   I2  A shard without a loan never exceeds the budget. It has nothing to return, so nothing would end its wait.
  *
- * Any thread may use a budget. A loan belongs to the holder of one baton. Both start zeroed. */
+ * Any thread may use a budget. A loan belongs to the holder of one baton. Both start zeroed.
+ *
+ * Such budgets bound a snapshot's old values, the unwritten data of the AOF, the replication logs since the last
+ * marker, and the compiled scripts. Beyond the first three, writes wait. */
 #pragma once
 
 #include "core/base/attr.h"

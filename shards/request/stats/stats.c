@@ -11,7 +11,11 @@
  *       slow log get the total, which only the coordinator knows (stats_record_merged).
  *   I2  A script that is rolled back and retried counts once. During an attempt, each update is also written to
  *       stats.undo, from which stats_withdraw takes it back.
- *   I3  Only the holder of a shard's baton updates its counters, so they need no atomics. */
+ *   I3  Only the holder of a shard's baton updates its counters, so they need no atomics.
+ *
+ * A command's execution time leaves out the time in a queue, behind a key lock or blocked on a key. It is the sum of
+ * the slices of a command such as KEYS, the time until the reply for one on other threads such as SAVE, and for MIGRATE
+ * it includes the transfer. */
 #include "shards/request/stats/stats.h"
 
 #include "core/base/mem.h"

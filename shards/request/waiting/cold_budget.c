@@ -35,7 +35,11 @@
  *       waited until a client stalled. Otherwise a queue of clients that do not read would cost one stall each.
  *       Such charges are granted one at a time, so that clients that read can keep up.
  *   I9  The large charges of a primary's writes take no ticket. They share a second amount of the budget's size, so
- *       they wait only for each other. */
+ *       they wait only for each other.
+ *
+ * A request that has begun does not wait. Its fetches stop at a ceiling, and it reads the rest when it gets there,
+ * without a charge. It then parks more than the budget, so no other large request is admitted beside it. A stub on
+ * flash does not tell the size of a compressed record, so a fetch that finds its values much larger asks again. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"

@@ -27,7 +27,13 @@
  *   I6  Revisions that are not shared (search_definitions.h) decide no conflict, because a node that joins may have
  *       counted more changes than its cluster. Such indexes replace others only if all primaries with slots reply.
  *   I7  A change that affects skip marks succeeds only if all primaries with slots take part, and no slot moves from
- *       its check until they all have it. */
+ *       its check until they all have it.
+ *
+ * The higher revision wins, then the greater number of indexes, then the higher digest. A change sets the revision to
+ * the time, or above the old one, and so outweighs an earlier change that reached only a node that then failed. The
+ * *leader* is the primary with the lowest ID that has slots and has not failed. It is not elected, so a change fails
+ * from its crash until it is marked as failed. Definitions are never merged: if two clusters are joined, one set of
+ * indexes remains. A flush keeps the definitions until all primaries with slots are flushed. */
 #include "shards/search/definitions/definitions_job.h"
 
 #include "core/base/keyhash.h"

@@ -7,7 +7,11 @@
  *
  *   I1  `handle` and `part` exist only from the first pass until an outcome other than SEARCH_OUTCOME_STATISTICS, and
  *       are used only on their shard.
- *   I2  `lsn` covers every write that a step may have seen, so the reply shows no write that could still be lost. */
+ *   I2  `lsn` covers every write that a step may have seen, so the reply shows no write that could still be lost.
+ *
+ * Outside a transaction, a query sees all earlier writes, and finds once each key that matches throughout. A document
+ * that is renamed meanwhile may appear under both names or neither. FT.HYBRID is one query with two searches, each
+ * merged over all shards and nodes before their rows are fused, so that ranks do not depend on where keys live. */
 #include "shards/search/query/search_owner.h"
 
 #include "core/base/min_max.h"

@@ -9,7 +9,12 @@
  *
  *   I1  A shard has at most one ask outstanding.
  *   I2  An ask serves only the commands that began before it was sent, and so follows the messages that they must see.
- *   I3  An ask takes no key lock. It would wait for a slow transaction, and all later commands of the shard with it. */
+ *   I3  An ask takes no key lock. It would wait for a slow transaction, and all later commands of the shard with it.
+ *
+ * INFO includes every command that had been answered when it began, but outside MULTI it is not one point of the
+ * serial order: it may count the key of a concurrent RENAME twice or not at all. While a shard is stalled, it waits.
+ * The kernel walks all threads for the CPU times, so INFO without arguments reuses those and the resident size for
+ * 100 ms. */
 #include "shards/server/admin/info_request.h"
 
 #include "core/base/mem.h"

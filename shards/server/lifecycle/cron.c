@@ -8,7 +8,10 @@
  *       at least one period, so it wakes the shard no more often than regular ticks would.
  *   I2  A shard ticks within DUE_SOON and a period of each use, even if no row asks for it.
  *   I3  Shard 0 never rests. It plans for each sleeping shard once a second, without waking it. That finds what has
- *       become due without a use of the shard: by a step of the wall clock, or through shared state. */
+ *       become due without a use of the shard: by a step of the wall clock, or through shared state.
+ *
+ * Ticks are not evenly spaced, so code that times a wait must not count from the last check that found nothing waiting.
+ * A sleeping shard's cached clocks stand still, and whoever takes its baton advances them. */
 #include "shards/server/lifecycle/cron.h"
 
 #include "core/base/min_max.h"

@@ -6,7 +6,13 @@
  * A stem also takes keys that want a longer stem or none, so its node is added in the first sweep.
  *
  *   I1  The keys are in order of priority, the highest first. So the order of the nodes, and which of them a full tree
- *       lacks, does not depend on how the sample was collected. */
+ *       lacks, does not depend on how the sample was collected.
+ *
+ * A word stays in a pattern if enough sampled keys share it, or if its keys have many bytes, and otherwise becomes a
+ * star. Numbers and hashes need a large share of the keys that have come this far. Where many keys have rare words, the
+ * place holds identifiers, and a large key is just one more of them. The shortest stem wins, because a random
+ * identifier may begin with letters. So `user1` and `username1` can share the group `user*`. The priorities' hash is
+ * fixed, so a client can choose names that enter the sample; that changes the rows, but not their figures. */
 #include "shards/server/prefixes/prefix_finder.h"
 
 #include "core/base/mem.h"

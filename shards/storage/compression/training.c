@@ -3,7 +3,11 @@
  *   I1  A kind has at most one sample, and its history has is_busy exactly then.
  *   I2  A closed sample is in one message or job, and only shard 0 frees it.
  *   I3  A new dictionary must beat those of its database on values that it was not trained on. So kinds that are alike
- *       share one, and data that stays the same causes no new ones. */
+ *       share one, and data that stays the same causes no new ones.
+ *
+ * A new dictionary is kept if it beats all of its database by 8 % on the eighth of the sample that was set aside. A
+ * kind is hopeless if nothing saves an eighth, and its new values then get no mark. Old values keep their old
+ * dictionary, which suits them best. */
 #include "shards/storage/compression/training.h"
 
 #include "core/base/time_units.h"

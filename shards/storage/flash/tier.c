@@ -1,4 +1,16 @@
-/* tier.c: sets up each shard's part of the tier, and gives its modules their turns. */
+/* tier.c: sets up each shard's part of the tier, and gives its modules their turns.
+ *
+ * The path of a value:
+ *
+ *              spill                      write                    collect
+ *    value  ---------->  block in RAM  ---------->  region  ----------------------> region of survivors
+ *      ^                      |                       |
+ *      +-- promote -- copy <--+-------- fetch --------+---- walk ----> pass
+ *
+ * Other code meets the tier only through key_view.h, read_ahead.h and value_pass.h, through keys.h and lend_key.h, and
+ * through its rows in features.def and tier_counters.def. A visitor cannot use the owner's I/O ring, so a cold read
+ * wakes a sleeping owner. While the device cannot be written, promotions could pull the whole file into RAM, so they
+ * are refused above 1.5 times maxmemory. A transaction or script is judged once, when it begins. */
 #include "shards/storage/flash/tier.h"
 
 #include "core/base/mem.h"

@@ -1,4 +1,9 @@
-/* health.c: collects the reasons from atomics, so that the answer does not depend on a shard that may be stuck. */
+/* health.c: collects the reasons from atomics, so that the answer does not depend on a shard that may be stuck.
+ *
+ * A script that delays PING also delays all writes on a primary with replicas, because a failover may follow, and the
+ * other shards would go on acknowledging writes. From busy-reply-threshold on, reads then get BUSY on all shards. PING
+ * waits for only one delay, so overlapping ones do not add up. A replica that has stopped applying stops acknowledging,
+ * so that any primary shows its lag. */
 #include "shards/storage/health/health.h"
 
 #include "core/base/buf.h"

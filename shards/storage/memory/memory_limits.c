@@ -8,7 +8,13 @@
  *   I2  That state is never freed while the shards run, because a reclaim run may outlast its limit. A limit that has
  *       been removed counts no bytes and offers nothing.
  *   I3  The shards get a new configuration one after another. Meanwhile a database's total is incomplete, and some
- *       shards have the old maxmemory. So a reservation falls with the first shard, but rises only after the last. */
+ *       shards have the old maxmemory. So a reservation falls with the first shard, but rises only after the last.
+ *
+ * A database's bytes are its keyspace's own sum, so an error there could break its limit, but not maxmemory. A lent key
+ * counts with the size at which it left. A value on flash counts with its stub and its record, less their headers and
+ * the second copy of the key, so a move never raises the usage. Defragmentation aims at the sum of the limits plus what
+ * the rest of the server uses, unless that rest is the larger part: one small limit must not start urgent passes over a
+ * large database that has none. */
 #include "shards/storage/memory/memory_limits.h"
 
 #include "core/base/mem.h"

@@ -15,7 +15,11 @@
  *   I1  A shard has at most one run under way for each limit, and that is a single message. A run goes only to shards
  *       that offer a victim, and then back.
  *   I2  A run carries no amount to free. It reads the total before every eviction, so concurrent runs do not add up.
- *   I3  Clients begin to wait only in the states RUNNING and UNFINISHED, and the end of every run resumes them. */
+ *   I3  Clients begin to wait only in the states RUNNING and UNFINISHED, and the end of every run resumes them.
+ *
+ * On busy shards each move takes about an event loop iteration, which can hold more writes than the budget. So a run
+ * may also evict a key for each write that its shard has run during the previous one, up to eight times the budget. If
+ * a slow command holds up a run for a second, writes stop waiting, and shards evict locally until it returns. */
 #include "shards/storage/memory/memory_reclaim.h"
 
 #include "core/base/min_max.h"

@@ -23,7 +23,10 @@
  *       a load, it compresses within the share too.
  *   I6  A limit ranks only the entries that it may evict. But when maxmemory must keep its keys, and has none of its
  *       own values left to move, it takes those of the limited databases, with the lowest rank, unless their RAM is
- *       reserved. A load always may. */
+ *       reserved. A load always may.
+ *
+ * The price of a hit grows with the size of the value, so one of 5 MB is evicted 17 times sooner than one of 1 KB, and
+ * not 5,000 times. */
 #include "shards/storage/memory/ranking.h"
 
 #include "core/base/mem.h"

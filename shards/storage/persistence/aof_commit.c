@@ -9,7 +9,11 @@
  * earlier one is on its way to the disk, and would have to wait anyway.
  *   I1  frame_cuts holds the LSN at which each frame after `acked` ends, reserved frames included.
  *   I2  A marker counts as durable only by an fsync of the segment, which starts as soon as it is written. So no frame
- *       before a settled marker depends on the journal. */
+ *       before a settled marker depends on the journal.
+ *
+ * A shard also fsyncs its own segment if it has more than 64 KiB for one flush, so that bulk data is neither written
+ * twice nor passed through one thread. After a power cut, about a second of acknowledged writes may be only in the
+ * journal. A journal that is outdated by less than about two seconds is accepted. */
 #include "core/base/min_max.h"
 #include "core/base/optimization.h"
 #include "core/base/time_units.h"

@@ -14,7 +14,11 @@
  *
  * A write survives a power loss if it precedes a marker that is durable on all shards. Under always, every
  * acknowledged write survives once the marker that began that policy is durable. Neither holds unless
- * aof_rewrite_is_aof_loadable. */
+ * aof_rewrite_is_aof_loadable.
+ *
+ * A shard in a long command does not reach its markers. After 0.8 s without a common marker, or three ticks if that is
+ * longer, writes on all shards wait. Under everysec and the default hz, a power cut thus loses at most two seconds'
+ * worth of acknowledged writes. */
 #include "shards/storage/persistence/aof_epoch.h"
 
 #include "core/base/mem.h"

@@ -13,7 +13,13 @@
  *
  * If the new AOF cannot be written, writes get MISCONF, and the rewrite is repeated every five seconds. A shutdown
  * then needs NOSAVE or FORCE, unless `dir` itself is gone and there are no save points. Servers on two hosts that
- * write one AOF replace each other's files; after the second such exchange, one of them refuses writes. */
+ * write one AOF replace each other's files; after the second such exchange, one of them refuses writes.
+ *
+ * Following the path must not be less safe than stopping. The files in the way may be a backup that someone has just
+ * restored, so the rewrite first links them into a subdirectory. A server that finds an AOF later than its own three
+ * times in a row stops replacing it, and refuses writes; two hosts that share a directory would otherwise take turns
+ * and fill the disk. A crash before the rewrite loses the data, also under appendfsync always. The check sees no damage
+ * past a file's header. */
 #include "shards/storage/persistence/dir_watch.h"
 
 #include "core/base/mem.h"

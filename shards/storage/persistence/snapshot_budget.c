@@ -6,7 +6,11 @@
  *
  * The server may grow by half of the room: by 2 GiB if 4 GiB were free at the start. The other half stays in reserve
  * for fragmentation, the page cache, replicas' buffers and other processes. Some growth is in no shard's share, such as
- * that of shards whose scan has ended. It may use half of the reserve, here 1 GiB, before it reduces the budget. */
+ * that of shards whose scan has ended. It may use half of the reserve, here 1 GiB, before it reduces the budget.
+ *
+ * Commands that were already admitted, such as a script, can exceed the budget. A frozen value releases its copies only
+ * when it has been written completely, so writes can wait that long. Servers that share a host see each other's memory
+ * with a delay. */
 #include "shards/storage/persistence/snapshot_budget.h"
 
 #include "core/base/heap.h"

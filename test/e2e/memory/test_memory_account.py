@@ -1,4 +1,4 @@
-"""used_memory comes from the allocator, and no command takes a full server further over its limit (docs/design/memory.md).
+"""used_memory comes from the allocator, and no command takes a full server further over its limit.
 Expected values: docs/reference/LIMITS.md, and Redis 8.8.0 where a test says so."""
 
 import json

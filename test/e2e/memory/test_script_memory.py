@@ -1,4 +1,4 @@
-"""What one script or transaction may take: script-memory-limit, and maxmemory for its writes (docs/design/memory.md).
+"""What one script or transaction may take: script-memory-limit, and maxmemory for its writes.
 Expected values: docs/reference/LIMITS.md, and Redis 8.8.0 where a test says so."""
 
 import pytest

@@ -128,7 +128,7 @@ def test_a_thread_limit_either_stops_the_start_or_loses_nothing(new_server, uid,
 @pytest.mark.parametrize("backend", ["io_uring"])
 @pytest.mark.skipif(not IS_ROOT, reason="needs a user without other processes")
 def test_the_rings_of_many_shards_fit_into_the_default_locked_memory(new_server, uid, backend):
-    """Linux 6.18 charges them to RLIMIT_MEMLOCK; see findings/liburing-mlock-size.sh."""
+    """Linux 6.18 charges them to RLIMIT_MEMLOCK, although liburing's io_uring_mlock_size says that they need none."""
     server = restrict(new_server(start=False, shards=64, backend=backend), uid=uid, locked_bytes=8 << 20).start()
     fill(server.client(), "key")
 

@@ -1,4 +1,7 @@
-"""The messages that an operation costs depend on the shards that it needs, not on how many there are."""
+"""The messages that an operation costs depend on the shards that it needs, not on how many there are.
+
+With k other owners and N shards, a GET, a pipeline or an MGET takes 2k messages, and a command with lent keys 3k + 1.
+Under appendfsync always, an MSET takes at most 4k - 1, and FLUSHALL at most 4N."""
 
 import signal
 import statistics

@@ -1,4 +1,13 @@
-/* seeds.c: each child process runs a range of seeds and reports its progress in shared memory. */
+/* seeds.c: each child process runs a range of seeds and reports its progress in shared memory.
+ *
+ * A failure prints its seed, which reproduces it. If it does not, repeat the whole run: the seeds of one process share
+ * their heaps, so earlier ones affect the memory figures of later ones. SIM_LOG=1 prints the server's log, and
+ * SIM_COUNTERS=1 the counters of a tier or of compression.
+ *
+ * Code between two yield points is atomic here, so add a YIELD_POINT wherever another thread could observe an
+ * intermediate state. For each new rule of ordering or durability, add a bug to injected_bugs.h. If finding it takes
+ * many seeds, add the seed to `first_seeds` in cmake/tests.cmake. A new row in an existing workload changes what those
+ * seeds do; a new workload leaves them alone if it is off under --inject. */
 #include "test/sim/harness/seeds.h"
 
 #include "core/base/attr.h"

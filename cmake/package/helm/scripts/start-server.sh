@@ -1,4 +1,13 @@
 # Starts a server. With sentinels, it first waits until it can take a role without destroying data.
+#
+# It waits until a majority of the sentinels names the same primary. Then:
+# - A replica starts only while that primary is serving, and has priority 0 until it has synced. After a loss of all
+#   pods, the sentinels could otherwise promote a replica with old data or none.
+# - The named primary does not start while another server runs, because it may have lost writes or its volume. If the
+#   sentinels cannot replace it and it has its files, it starts after the time of two attempts.
+# - With an empty volume and known replicas, it waits for a person, who knows which copy to keep.
+#
+# The scripts and the configuration are annotations of the pod, so they change in one step with its image and limits.
 . /run/chart/common.sh
 config=/run/basalt/basalt.conf
 force=/data/force-start
