@@ -3,7 +3,7 @@
 #   build    libraries and small tools: enough to build and run the server (the default)
 #   client   only redis-cli
 #   package  also what cmake/package.sh needs
-#   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
+#   test     also what the tests need: clang, linters, Criterion, spin, pytest, stock Redis to compare with, and client libraries
 #   long     only what the long tier adds to those: applications, and large tools such as Prometheus, Chromium and Kubernetes
 #   aarch64  on Debian testing, the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
 # GCC 16, CMake 4.4 and, for the tests, Node.js 26 must be on PATH already: Debian 12 and 13 have older ones. See toolchain.sh.
@@ -19,19 +19,23 @@ libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua
            libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev libstemmer-dev libutf8proc-dev"
 build="$tools $libraries"
 packaging="dpkg-dev file patchelf"
-test="git clang-22 clang-format-22 libclang-rt-22-dev llvm-22 libcriterion-dev libfuse3-dev spin
+test="git clang-22 clang-format-22 clang-tidy-22 libclang-rt-22-dev llvm-22 libcriterion-dev libfuse3-dev spin
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl util-linux-extra
       python3-yaml python3-redis python3-celery ruby-sidekiq"
 long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc containernetworking-plugins
-      clang-tidy-22 debootstrap eatmydata systemd-container
+      debootstrap eatmydata systemd-container
       python3-rq python3-django-cacheops python3-channels-redis nginx libnginx-mod-nchan rspamd php-common php-cli php-redis
       php-symfony-cache php-illuminate-queue php-illuminate-redis php-illuminate-bus php-illuminate-events"
 
-# Programs that Debian lacks, installed from conda-forge if micromamba is available. Each gets its own directory,
-# build/peers/PROGRAM, because some packages conflict. Columns: setup mode, program, package, version.
+# Programs that Debian lacks or has in old versions, installed from conda-forge if micromamba is available.
+# Each gets its own directory, build/peers/PROGRAM, because some packages conflict.
+# Columns: setup mode, program, package, version.
 conda_programs="
 test redis-server  redis-server      8.8.0
 test valkey-server valkey-server     9.1.0
+test ruff          ruff              0.16.9
+test mypy          mypy              2.3.0
+test shellcheck    shellcheck        0.11.0
 long actionlint    actionlint        1.7.12
 long helm          kubernetes-helm   4.2.0
 long kubernetes    kubernetes-server 1.34.3

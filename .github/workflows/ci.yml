@@ -26,6 +26,8 @@ jobs:
           apt-get install -y --no-install-recommends bzip2 ca-certificates git
           git config --system --add safe.directory '*'
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the lint stage compares with an earlier commit
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

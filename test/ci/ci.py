@@ -347,6 +347,12 @@ def stage_format(_tier, tally):
     check(tally, PYTHON, "test/rules/format.py", "--check")
 
 
+def stage_lint(tier, tally):
+    """clang-tidy, ruff, shellcheck and mypy, on the files that were added after 0.3.0"""
+    call(*build_commands("clang", tier)[0], "--log-level=ERROR")
+    counted(tally, PYTHON, "test/ci/lint.py")
+
+
 def stage_docs(_tier, tally):
     """Generated documentation is up to date"""
     for program in sorted(ROOT.glob("docs/tools/gen_*_docs.py")):
@@ -612,7 +618,7 @@ SCALED = "scaled and not long_tools"
 
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
 CI_STAGES = {
-    **by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e),
+    **by_name(stage_rules, stage_format, stage_lint, stage_docs, stage_dev, stage_release, stage_e2e),
     "64-shards": pytest_stage("A sample of the end-to-end tests with 64 shards", *MANY_SHARDS_SAMPLE, *MANY_SHARDS,
                               marks="not slow and not long_tools"),
     **by_name(stage_spin, stage_asan, stage_tsan),

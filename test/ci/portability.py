@@ -115,7 +115,7 @@ def prepare(root, suite):
     if HOST_CERTIFICATES.exists():
         shutil.copyfile(HOST_CERTIFICATES, root / "etc/host-certificates.crt")
     output("git", "init", "-q", root / "src")
-    output("git", "-C", root / "src", "fetch", "-q", "--depth=1", ROOT, "HEAD")
+    output("git", "-C", root / "src", "fetch", "-q", ROOT, "HEAD")
     output("git", "-C", root / "src", "checkout", "-qf", "FETCH_HEAD")
 
 
