@@ -108,7 +108,7 @@ def forget(r, name):
         r.wait(f"{node} to forget a node", lambda: name not in node("CLUSTER", "NODES") or node("CLUSTER", "FORGET", name))
 
 
-# ---- members: "What happens by itself" and "A replica is gone for good" in HIGH_AVAILABILITY.md ----
+# ---- members: "When a member has its data" and "A replica is gone for good" in REPLICATION.md ----
 
 def add_replica(r):
     deploy(r, r.spare, await_links(r))
@@ -283,7 +283,7 @@ def restore_backup(r):
     r.resume_load()
 
 
-# ---- RESHARDING.md ----
+# ---- "Moving slots" in CLUSTER.md ----
 
 def owns_slot(node):
     line = next(line for line in node("CLUSTER", "NODES").decode().splitlines() if "myself" in line)
@@ -324,7 +324,7 @@ def reshard(r, move):
         r.await_writes()
 
 
-# ---- "Emergencies" in HIGH_AVAILABILITY.md ----
+# ---- "Emergencies" in REPLICATION.md ----
 
 def rescue(r, nodes):
     """Brings back a group that stays down, with the node that has the most data."""

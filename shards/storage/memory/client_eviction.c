@@ -145,7 +145,10 @@ static void client_eviction_close(struct shard *shard, struct conn *conn) {
     struct buf line;
     buf_init(&line);
     conn_describe_for_log(conn, shard->engine.config, &line);
-    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Evicting client: %.*s", (int)line.len, line.ptr);
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+               "Evicting client: %.*s. All clients together use too much memory; raise maxmemory-clients to "
+               "allow more.",
+               (int)line.len, line.ptr);
     buf_deinit(&line);
     shard->engine.counters[COUNTER_evicted_clients]++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);

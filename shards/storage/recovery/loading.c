@@ -190,8 +190,9 @@ void loading_note_skipped_index(void *shard, struct bytes name, struct bytes why
     BUF_PUT_LIT(&text, " (index '");
     rdb_file_put_name(&text, name);
     BUF_PUT_LIT(&text, "')\0");
-    logger_log_detail(&server->logger, LOGLEVEL_WARNING, text.ptr,
-                      "A search index is left out, but its keys are kept");
+    logger_log_detail(
+        &server->logger, LOGLEVEL_WARNING, text.ptr,
+        "A search index is left out, but its keys are kept. Create it again without this cause");
     buf_deinit(&text);
     atomic_fetch_add(&server->loading->skipped_indexes, 1);
 }

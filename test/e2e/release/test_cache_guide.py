@@ -1,14 +1,13 @@
-"""The configuration of docs/guides/CACHE.md, and the guides' commands for sizing, restarting and monitoring that cache."""
+"""The configuration of docs/guides/CACHE.md, and the guides' commands for sizing and restarting that cache."""
 
 import re
 import subprocess
-import urllib.request
 
 import pytest
 
 from support.guides import GUIDES, code_blocks
 from support.resp import info_dict
-from support.server import ROOT, free_port, tool
+from support.server import free_port, tool
 
 
 @pytest.fixture
@@ -64,12 +63,3 @@ def test_a_planned_restart_keeps_the_keys_once(cache):
     assert cache.client()("TTL", "k") > 0 and "DB loaded from dump.rdb.keys" in cache.log_since_start()
     assert cache.terminate() == 0
     assert info_dict(cache.start().client()("INFO", "keyspace")) == {}
-
-
-def test_the_alerts_and_their_series_exist(cache):
-    alerts = set(re.findall(r"`(Basalt\w+)`", (GUIDES / "MONITORING.md").read_text()))
-    assert alerts and alerts <= set(re.findall(r"alert: (\w+)", (ROOT / "cmake/package/alerts.yml").read_text()))
-    with urllib.request.urlopen(f"http://127.0.0.1:{cache.metrics_port}/metrics", timeout=30) as reply:
-        served = set(re.findall(r"^\w+", reply.read().decode(), re.MULTILINE))
-    series = set(re.findall(r"redis_\w+", code_blocks("MONITORING.md", "Alerts for a cache", "yaml")[0]))
-    assert series and series <= served

@@ -327,7 +327,7 @@ def test_an_index_that_is_left_out_is_created_again(new_server):
     run(server.client(), create := "FT.CREATE i ON JSON SCHEMA $.v AS v NUMERIC", ("JSON.SET", "k", "$", '{"v":1}'), "SAVE")
     server.kill()
     (path := server.data_dir / "dump.rdb").write_bytes(path.read_bytes().replace(b"$.v\0", b"$[v\0"))
-    assert logs(server.start(), "is left out") and run(server.client(), create, COUNT)[1] == [1]
+    assert logs(server.start(), "is left out…Create it again") and run(server.client(), create, COUNT)[1] == [1]
 
 
 def test_a_cluster_shares_its_indexes_but_not_its_cursors(new_server):

@@ -110,7 +110,7 @@ def test_a_script_or_a_pause_blocks_clients(new_server):
 @pytest.mark.parametrize("words, directive, low, high", [
     ("output buffer limits…raise client-output-buffer-limit", "client-output-buffer-limit", "normal 1mb 0 0", "normal 64mb 0 0"),
     ("query buffer length…raise client-query-buffer-limit", "client-query-buffer-limit", "1mb", "64mb"),
-    ("Evicting client", "maxmemory-clients", "1mb", "64mb")])
+    ("Evicting client…raise maxmemory-clients", "maxmemory-clients", "1mb", "64mb")])
 def test_a_limit_closes_a_connection(new_server, words, directive, low, high):
     def echo():
         with contextlib.suppress(Closed, OSError):

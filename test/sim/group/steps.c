@@ -326,7 +326,7 @@ static void retire_replica(struct round *round) {
     group_add(round->group, replica);
 }
 
-/* "A replica is gone for good" in HIGH_AVAILABILITY.md, if no old replica is left. */
+/* "A replica is gone for good" in REPLICATION.md, if no old replica is left. */
 static void replace_all_replicas(struct round *round) {
     struct group *group = round->group;
     struct node *primary = group->primary;
@@ -407,7 +407,7 @@ static void replace_primary(struct round *round) {
     add_replica(round, find_spare(round->group));
 }
 
-/* "Taking a node out of its group" in HIGH_AVAILABILITY.md. The operator is slow, so a sentinel takes it back. */
+/* "Taking a node out of its group" in REPLICATION.md. The operator is slow, so a sentinel takes it back. */
 static void take_replica_out(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
     replica->is_amnesic = true;
@@ -426,7 +426,7 @@ static void accept_data(struct round *round) {
     (void)order(round->group->primary->machine, "REPLGROUP ACCEPT-DATA");
 }
 
-/* "Forcing a failover" in HIGH_AVAILABILITY.md, if no other member is left. */
+/* "Forcing a failover" in REPLICATION.md, if no other member is left. */
 static void rebuild_from_replica(struct round *round) {
     struct group *group = round->group;
     struct node *survivor = group_pick_replica(group);
@@ -626,7 +626,7 @@ static bool fetch_slot(struct group *group, unsigned slot) {
     return false;
 }
 
-/* "A handoff that does not end" in RESHARDING.md: a replaced destination has returned, and has only this slot. */
+/* See slot_pause.c: a replaced destination has returned, and has only this slot. */
 static void take_slot_back(struct round *round) {
     unsigned slot = writers_slot(round->tag);
     bool is_done;
