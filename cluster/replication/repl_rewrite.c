@@ -3,7 +3,12 @@
  * Handlers already emit old forms where the AOF can use them (SET, DEL, HDEL, PEXPIREAT). A stock replica skips a
  * command that it does not know and still acknowledges it, so every effect that is newer than its type needs the
  * repl_level column in its command's row, or a rewrite here. A rewrite that is larger than the effect is used only if a
- * replica needs it. */
+ * replica needs it.
+ *
+ * RESTORE of a hash with field TTLs becomes one command per field. If the key has over 1 KiB and those commands
+ * would repeat over 1 MiB of it, a replica that needs them gets a full sync instead. A command with an option that a
+ * replica may lack, such as BITOP DIFF, AGGREGATE COUNT or BYPOLYGON, reaches it as its result, which can be much
+ * larger. */
 #include "cluster/replication/repl_rewrite.h"
 
 #include "cluster/replication/repl_names.h"

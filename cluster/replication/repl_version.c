@@ -1,5 +1,9 @@
 /* repl_version.c: applies repl-redis8-version and repl-unidentified-version.
  *
+ * A restart or failover forgets what `auto` has learned. If this server's own last full sync came from Redis 7.4 or
+ * later, `auto` takes that as the oldest version, and after one from 7.4 to 8.6 it takes no Redis 8 replica for 8.8.
+ * It never assumes 8.12.
+ *
  *   I1  an unidentified replica that holds this server's data gets no file that it may have to reject. */
 #include "cluster/replication/repl_version.h"
 

@@ -4,6 +4,12 @@
  * These commands are ordinary writes for this node's AOF and replicas. Their replies follow the AOF write, and the
  * slots are claimed only after the last reply. So a restart after the claim would find the keys.
  *
+ * Imported function libraries replace those of the same name, and stay if the task fails. The hidden keys count
+ * towards maxmemory and in INFO keyspace. This node's replicas hide them too, except one that has synced with a
+ * Valkey primary during the task, or whose primary also has a replica older than Redis 8.8. If such a replica is
+ * promoted before the task ends, TRIMSLOTS removes the copies. A destination that has fewer replicas than
+ * min-replicas-to-ack does not contact the source.
+ *
  *   I1  Before the first command is routed, the slots are empty and hidden on all shards, and stale indexes are gone.
  *   I2  After a failure the slots are trimmed, once no command is in flight. They are never trimmed after a claim.
  *   I3  While is_presizing is set, all shards read `expected_keys`, and no command is consumed. */

@@ -11,6 +11,9 @@
  *
  * A *sentinel link* is a connection from this sentinel to a data node or to another sentinel.
  *
+ * On a full disk the file is overwritten in place, and a deleted directory is created again, so the sentinel still
+ * votes. On a read-only disk it does not, because it could vote twice after a restart.
+ *
  *   I1  A sentinel has one shard, so only that shard's thread calls the state machine, and it needs no lock.
  *   I2  env_save returns only when the file is durable or saving has failed, because a vote must not be answered
  *       before. It blocks the event loop on purpose: a sentinel whose disk stalls should enter TILT mode. */

@@ -11,6 +11,9 @@
  *   replica   REPLCONF ACK 900                              reached: 5, so shard 2 gets a message
  *   shard 2   raises the limit of COMMIT_REPLICAS to 11     the reply leaves
  *
+ * A read waits for the last write to its key, and sometimes for those of a few other keys. After a start or a
+ * promotion it waits for all keys, until enough replicas have synced. Tools and replicas of replicas never count.
+ *
  *   I1  A shard stores `awaited` and then loads `reached`; shard 0 stores `reached` and then loads `awaited`. All four
  *       are sequentially consistent, so a shard cannot miss both the round and the message.
  *   I2  `ends` holds only offsets of the history that this server is writing. It is emptied before another can begin.

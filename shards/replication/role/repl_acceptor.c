@@ -1,5 +1,9 @@
 /* repl_acceptor.c: gives cluster/acceptor its facts and connections, and carries out what it decides.
  *
+ * A primary that has started without keys or an AOF makes way for a replica that has its former data. So does one
+ * without persistence that has loaded the snapshot of an earlier full sync or stop. If a cluster then loses both
+ * that primary and such replicas, another replica is promoted after cluster-node-timeout, although it may be empty.
+ *
  *   I1  A member, or a node with min-replicas-to-ack, publishes a record from its first reply on, although its acceptor
  *       starts only once the data is loaded.
  *       Electors take a group without records for one whose failover needs no proof. */
