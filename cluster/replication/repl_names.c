@@ -10,10 +10,8 @@
  *       backlog means what its own lines say, also over a chain and after a promotion.
  *
  * Redis propagates the name that the client used, and a primary cannot see a replica's rename-command lines. So until
- * repl-command-names states them, a renamed command counts as one that stock replicas lack. Once the stream has had
- * such a name, those replicas are refused for one to two times repl-timeout, so that they do not sync again and again.
- * FLUSHALL and FLUSHDB are exempt, because they are often renamed and rarely run. Basalt nodes compare only a digest of
- * their new names, which may be secret. */
+ * repl-command-names states them, a renamed command counts as one that stock replicas lack. Basalt nodes compare
+ * only a digest of their new names, which may be secret. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"

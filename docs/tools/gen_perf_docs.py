@@ -132,7 +132,7 @@ def block_reasons():
         f"That is the geometric mean over {count} workloads of Redis's benchmark suite.",
         f"* **Less memory for small values.** On one core, a key with a 32-byte value takes {memory[ONE_SHARD]:.0f} bytes. "
         f"Redis takes {memory[SERVERS['redis']]:.0f}, and Valkey {memory[SERVERS['valkey']]:.0f}.",
-        "* **Failover that keeps acknowledged writes.** With the optional [synchronous replication](docs/guides/HIGH_AVAILABILITY.md#losing-no-acknowledged-write), "
+        "* **Failover that keeps acknowledged writes.** With the optional [synchronous replication](docs/guides/REPLICATION.md#losing-no-acknowledged-write), "
         f"it lost {lost} writes in [{faults} kills, pauses, partitions and restarts](docs/PERF.md#failover)."])
 
 

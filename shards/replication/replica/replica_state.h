@@ -129,8 +129,7 @@ struct replica {
     char sync_id[REPL_ID_CHARS + 1]; /* of the last full sync */
     unsigned
         repeated_syncs; /* consecutive full syncs with that ID, none of which has led to a lasting link */
-    unsigned
-        failures; /* consecutive links that ended with a fault that may repeat */
+    unsigned failures;  /* consecutive links that ended with a fault that may repeat */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
     bool has_synced_keys; /* it has synced with its primary in this process, and is not known to be empty */
