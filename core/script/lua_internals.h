@@ -40,7 +40,15 @@ struct lua_state_head {
 enum { STACK_RESERVED_SLOTS = 5 };
 
 /* Metamethods. The arithmetic ones are in the order of LUA_OPADD and its successors. */
-enum lua_event { EVENT_LEN = 4, EVENT_EQ = 5, EVENT_ADD = 6, EVENT_UNM = 18, EVENT_LT = 20, EVENT_LE = 21 };
+enum lua_event {
+    EVENT_NEWINDEX = 1,
+    EVENT_LEN = 4,
+    EVENT_EQ = 5,
+    EVENT_ADD = 6,
+    EVENT_UNM = 18,
+    EVENT_LT = 20,
+    EVENT_LE = 21
+};
 
 struct lua_string_head *luaS_newlstr(lua_State *L, const char *text, size_t len);
 const char *luaO_pushfstring(lua_State *L, const char *format, ...);

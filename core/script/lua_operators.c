@@ -121,8 +121,18 @@ ATTR_USED void lua_operators_call(lua_State *L, const struct lua_value *function
         lua_operators_call_real(L, function, a, b, result);
 }
 
+static thread_local struct lua_value operators_newindex;
+
+/* If a metatable is its own __newindex, an assignment can overwrite that field. Lua reads the field again afterwards,
+ * to tell the collector which table has changed. So it gets a copy, which it uses before any other code runs. */
 ATTR_USED const struct lua_value *lua_operators_find(void *metatable, enum lua_event event, void *name) {
-    return event == EVENT_LEN ? NULL : lua_operators_find_real(metatable, event, name);
+    if (event != EVENT_NEWINDEX)
+        return event == EVENT_LEN ? NULL : lua_operators_find_real(metatable, event, name);
+    const struct lua_value *found = lua_operators_find_real(metatable, event, name);
+    if (found == NULL || type_of(found) != LUA_TTABLE || found->as.object != metatable)
+        return found;
+    operators_newindex = (struct lua_value){.as = found->as, .tag = found->tag};
+    return &operators_newindex;
 }
 
 static int check_set_metatable(lua_State *L) {

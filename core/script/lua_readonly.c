@@ -22,6 +22,7 @@
 
 #include "core/base/attr.h"
 #include "core/script/lib.h"
+#include "core/script/lua_bugs.h"
 
 #include <lauxlib.h>
 #include <stddef.h>
@@ -173,7 +174,10 @@ static int readonly_setmetatable(lua_State *L) {
         return luaL_argerror(L, 2, "nil or table expected"); /* Lua 5.4 would add the type */
     if (lua_readonly_unwrap(L, 1))
         return lua_readonly_raise(L);
-    return lua_istable(L, 1) && !is_removal ? readonly_set_without_finalizer(L) : lib_call_wrapped(L);
+    if (!lua_istable(L, 1))
+        return lib_call_wrapped(L);
+    lua_bugs_prepare_setmetatable(L, 1);
+    return is_removal ? lib_call_wrapped(L) : readonly_set_without_finalizer(L);
 }
 
 void lua_readonly_open(lua_State *L) {

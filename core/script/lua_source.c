@@ -87,9 +87,18 @@ void lua_source_prefix(struct lua_source *s, size_t at, const char *text) {
     DYNARRAY_LAST(&s->edits).rank *= -1;
 }
 
+/* At one offset, insertions end the text before it, prefixes begin the text after it, and then that is replaced. */
+static int phase_of(const struct source_edit *edit) {
+    if (edit->rank < 0)
+        return 1;
+    return edit->removed_bytes == 0 ? 0 : 2;
+}
+
 static int compare_edits(const void *left, const void *right) {
     const struct source_edit *a = left, *b = right;
-    return a->at != b->at ? (a->at < b->at ? -1 : 1) : a->rank - b->rank;
+    if (a->at != b->at)
+        return a->at < b->at ? -1 : 1;
+    return phase_of(a) != phase_of(b) ? phase_of(a) - phase_of(b) : a->rank - b->rank;
 }
 
 void lua_source_write(struct lua_source *s, struct buf *out) {

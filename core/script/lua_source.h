@@ -48,12 +48,12 @@ bool lua_source_is_followed_by(const struct lua_source *s, const char *symbol);
 void lua_source_fail(struct lua_source *s, const char *format, ...) ATTR_PRINTF(2, 3);
 void lua_source_fail_near(struct lua_source *s, const char *format, ...) ATTR_PRINTF(2, 3);
 
-/* Replaces `removed_bytes` at offset `at`. Edits at one offset apply in the order they were made. Too many edits are an
- * error. An edit inside the bytes that another removes is dropped. */
+/* Replaces `removed_bytes` at offset `at`. Insertions at one offset apply in the order they were made. Too many edits
+ * are an error. An edit inside the bytes that another removes is dropped. */
 void lua_source_edit(struct lua_source *s, size_t at, size_t removed_bytes, const char *format, ...)
     ATTR_PRINTF(4, 5);
 
-/* Inserts `text` at offset `at`, in front of all earlier edits at that offset. */
+/* Inserts `text` at offset `at`, after the other insertions at that offset, but in front of the earlier prefixes. */
 void lua_source_prefix(struct lua_source *s, size_t at, const char *text);
 
 /* Appends the source text, with all edits applied, to `out`. */

@@ -7,6 +7,8 @@
  *   _ENV, as a variable        _ENV_                           the name is special in 5.4
  *   (f)(), as a statement      ;(f)()                          the previous statement may now end with ")"
  *   for k in f, at 200 locals  a while loop                    5.4 needs one more hidden local variable
+ *   a.f(x), ( on a later line  a.f(x)@LINE                     lua_bugs.c: 5.4.4 reports the line of `a`
+ *   a._ENV.x, or a long chain  _ENVhide(a._ENV, "...").x       lua_bugs.c: 5.4.4 cannot name the field
  *
  *   I1  A script cannot name the helpers: its variables that start with _ENV get a trailing underscore.
  *   I2  Only valid 5.1 reaches the compiler, so a script can neither use 5.4's integer operators nor close the function
@@ -26,6 +28,7 @@
 #include <lauxlib.h>
 
 enum { SYNTAX_DEPTH_MAX = 195, LOCALS_MAX = 200, ORIGIN_NAME_MAX = 200 };
+enum { ORIGIN_LOOKUPS_MAX = 256, CONSTRUCTOR_ITEMS_MAX = INT32_MAX / 2 };
 
 /* The levels of operators, lowest first (manual, section 2.5.6). */
 enum precedence {
@@ -65,7 +68,7 @@ struct parser {
     struct function_state *function;
     struct DYNARRAY(struct local) locals; /* innermost last */
     int depth;                            /* current nesting of blocks and expressions */
-    bool needs_helpers;                   /* the translation calls _ENVmod or _ENVpack */
+    bool needs_helpers;                   /* the translation calls _ENVmod, _ENVpack or _ENVhide */
     struct script_keys *proof;
 };
 
@@ -75,6 +78,8 @@ struct operand {
     const char *kind; /* "local", "upvalue", "global", "field" or NULL */
     struct bytes name;
     struct script_value value;
+    int lookups;    /* the table lookups that Lua retraces to name the operand in an error message */
+    bool is_string; /* a string constant */
 };
 
 static struct operand parse_subexpression(struct parser *p, enum precedence enclosing);
@@ -160,6 +165,10 @@ static void parse_new_local(struct parser *p) {
     local_add(p, expect_variable_name(p), NULL);
 }
 
+static struct operand variable_of(const char *kind, struct bytes name, struct script_value value) {
+    return (struct operand){.form = OPERAND_VARIABLE, .kind = kind, .name = name, .value = value};
+}
+
 static struct operand parse_variable(struct parser *p) {
     struct bytes name = expect_variable_name(p);
     for (size_t i = p->locals.count; i-- > 0;) {
@@ -168,10 +177,9 @@ static struct operand parse_variable(struct parser *p) {
             continue;
         if (local->arg_of)
             local->arg_of->uses_arg = true;
-        return (struct operand){OPERAND_VARIABLE, i >= p->function->first_local ? "local" : "upvalue", name,
-                                local->value};
+        return variable_of(i >= p->function->first_local ? "local" : "upvalue", name, local->value);
     }
-    return (struct operand){OPERAND_VARIABLE, "global", name, script_keys_global(p->proof, name)};
+    return variable_of("global", name, script_keys_global(p->proof, name));
 }
 
 /* ---- expressions ---- */
@@ -191,7 +199,9 @@ static struct script_values parse_expressions(struct parser *p) {
 static void parse_table(struct parser *p) {
     int line = p->source.line;
     expect(p, "{");
-    while (!is(p, "}")) {
+    for (int count = 0; !is(p, "}"); count++) {
+        if (count == CONSTRUCTOR_ITEMS_MAX)
+            lua_source_fail(&p->source, "constructor too long");
         if (skip(p, "[")) {
             parse_expression(p);
             expect(p, "]");
@@ -239,7 +249,8 @@ static bool is_at_arguments(const struct parser *p) {
     return is(p, "(") || is(p, "{") || p->source.token.kind == TOKEN_STRING;
 }
 
-static struct operand parse_arguments(struct parser *p, struct script_value function) {
+/* `first_line` is where the expression for the function has begun. */
+static struct operand parse_arguments(struct parser *p, struct script_value function, int first_line) {
     struct script_values arguments = {0};
     int line = p->source.line;
     if (!is_at_arguments(p)) {
@@ -256,22 +267,66 @@ static struct operand parse_arguments(struct parser *p, struct script_value func
             arguments = parse_expressions(p);
         expect_closing(p, ")", "(", line);
     }
+    if (line != first_line)
+        lua_source_edit(&p->source, p->source.previous_end, 0, "%c%d ", LUA_TRANSLATE_LINE_MARK, line);
     return (struct operand){.form = OPERAND_CALL, .value = script_keys_call(p->proof, function, &arguments)};
 }
 
-/* Parses the rest of `table[index]` after the "[". An error message names the field only if the index is a string
- * constant. */
-static struct operand parse_index(struct parser *p, struct script_value table) {
+/* Adds an argument that tells a helper what an operand is. */
+static void add_origin(struct parser *p, struct operand operand) {
+    struct bytes name = operand.name;
+    for (size_t i = 0; i < name.len; i++)
+        if (name.len > ORIGIN_NAME_MAX || name.ptr[i] < ' ' || name.ptr[i] == '"' || name.ptr[i] == '\\')
+            name = BYTES_LIT("?");
+    if (operand.kind)
+        lua_source_edit(&p->source, p->source.previous_end, 0, ",\"%s '%.*s'\"", operand.kind, (int)name.len,
+                        name.len ? name.ptr : "");
+    else
+        lua_source_edit(&p->source, p->source.previous_end, 0, ",nil");
+}
+
+/* Passes the operand that has just ended through a call, beyond which Lua does not trace where a value came from. */
+static void hide_origin(struct parser *p, size_t begin, struct operand operand) {
+    lua_source_prefix(&p->source, begin, " _ENVhide(");
+    add_origin(p, operand);
+    lua_source_edit(&p->source, p->source.previous_end, 0, ")");
+    p->needs_helpers = true;
+}
+
+/* Parses `.name` or `[index]` after `table`, which starts at `begin`. An error message names the field only if the
+ * index is a string constant.
+ *
+ * For that message, Lua retraces the lookups that led to the table and the index. It recurses, and scans the function's
+ * code for each of them. It also takes any table with the name _ENV for that of the globals. */
+static struct operand parse_field(struct parser *p, size_t begin, struct operand table) {
+    bool is_like_globals = table.is_string || bytes_equal(table.name, BYTES_LIT("_ENV"));
+    if (is_like_globals || table.lookups >= ORIGIN_LOOKUPS_MAX) {
+        hide_origin(p, begin, table);
+        table.lookups = 0;
+    }
+    struct operand field = {.form = OPERAND_VARIABLE, .kind = "field", .lookups = table.lookups + 1};
+    if (skip(p, ".")) {
+        field.name = expect_name(p);
+        field.value = script_keys_field(p->proof, table.value, field.name);
+        return field;
+    }
+    expect(p, "[");
     bool is_constant = p->source.token.kind == TOKEN_STRING && lua_source_is_followed_by(&p->source, "]");
-    struct operand field = {OPERAND_VARIABLE, "field", is_constant ? p->source.token.text : BYTES_LIT("?"),
-                            script_keys_index(p->proof, table)};
-    parse_expression(p);
+    size_t index_begin = p->source.token_begin;
+    field.name = is_constant ? p->source.token.text : BYTES_LIT("?");
+    field.value = script_keys_index(p->proof, table.value);
+    int index_lookups = parse_expression(p).lookups;
+    if (index_lookups >= ORIGIN_LOOKUPS_MAX)
+        hide_origin(p, index_begin, (struct operand){0});
+    else
+        field.lookups += index_lookups;
     expect(p, "]");
     return field;
 }
 
 static struct operand parse_prefix_expression(struct parser *p) {
     struct operand operand = {0};
+    size_t begin = p->source.token_begin;
     int line = p->source.line;
     if (skip(p, "(")) {
         operand = parse_expression(p);
@@ -284,17 +339,13 @@ static struct operand parse_prefix_expression(struct parser *p) {
         lua_source_fail_near(&p->source, "unexpected symbol");
     }
     for (;;) {
-        if (skip(p, ".")) {
-            struct bytes name = expect_name(p);
-            operand = (struct operand){OPERAND_VARIABLE, "field", name,
-                                       script_keys_field(p->proof, operand.value, name)};
-        } else if (skip(p, "[")) {
-            operand = parse_index(p, operand.value);
+        if (is(p, ".") || is(p, "[")) {
+            operand = parse_field(p, begin, operand);
         } else if (skip(p, ":")) {
             expect_name(p);
-            operand = parse_arguments(p, (struct script_value){0});
+            operand = parse_arguments(p, (struct script_value){0}, line);
         } else if (is_at_arguments(p)) {
-            operand = parse_arguments(p, operand.value);
+            operand = parse_arguments(p, operand.value, line);
         } else {
             return operand;
         }
@@ -322,20 +373,7 @@ static struct operand parse_simple_expression(struct parser *p) {
     } else {
         return parse_prefix_expression(p);
     }
-    return (struct operand){.value = value};
-}
-
-/* Adds an argument that tells lua_operators_modulo what an operand is. */
-static void add_origin(struct parser *p, struct operand operand) {
-    struct bytes name = operand.name;
-    for (size_t i = 0; i < name.len; i++)
-        if (name.len > ORIGIN_NAME_MAX || name.ptr[i] < ' ' || name.ptr[i] == '"' || name.ptr[i] == '\\')
-            name = BYTES_LIT("?");
-    if (operand.kind)
-        lua_source_edit(&p->source, p->source.previous_end, 0, ",\"%s '%.*s'\"", operand.kind, (int)name.len,
-                        name.len ? name.ptr : "");
-    else
-        lua_source_edit(&p->source, p->source.previous_end, 0, ",nil");
+    return (struct operand){.value = value, .is_string = kind == TOKEN_STRING};
 }
 
 /* The level of the current token as a binary operator, or PRECEDENCE_NONE. */
@@ -386,7 +424,8 @@ static struct operand parse_subexpression(struct parser *p, enum precedence encl
             lua_source_edit(s, s->previous_end, 0, ")");
             p->needs_helpers = true;
         }
-        left = (struct operand){0};
+        left =
+            (struct operand){.lookups = level <= PRECEDENCE_AND ? right.lookups : 0}; /* `nil or x` is `x` */
     }
     p->depth--;
     return left;
@@ -529,8 +568,11 @@ static void parse_repeat(struct parser *p, int line) {
 
 static void parse_named_function(struct parser *p, int line) {
     script_keys_assign(p->proof, parse_variable(p).value);
-    while (skip(p, "."))
+    for (int lookups = 0; skip(p, "."); lookups++) {
+        if (lookups == ORIGIN_LOOKUPS_MAX) /* hide_origin would not be valid here */
+            lua_source_fail(&p->source, "chunk has too many syntax levels");
         expect_name(p);
+    }
     bool is_method = skip(p, ":");
     if (is_method)
         expect_name(p);
@@ -565,9 +607,11 @@ static void parse_break(struct parser *p, [[maybe_unused]] int line) {
 }
 
 static void parse_call_or_assignment(struct parser *p) {
-    if (is(p, "("))
-        lua_source_edit(&p->source, p->source.token_begin, 0, ";");
+    size_t begin = p->source.token_begin;
+    bool has_parenthesis = is(p, "(");
     struct operand target = parse_prefix_expression(p);
+    if (has_parenthesis)
+        lua_source_prefix(&p->source, begin, ";");
     if (target.form == OPERAND_CALL)
         return;
     script_keys_assign(p->proof, target.value);
@@ -631,11 +675,19 @@ static int pack_arguments(lua_State *L) {
     return 1;
 }
 
+/* Returns its first argument. If the second says where that came from, it is about to be indexed. */
+static int pass_hidden(lua_State *L) {
+    if (!lua_isnil(L, 2) && !lua_istable(L, 1) && lua_type(L, 1) != LUA_TSTRING)
+        return luaL_error(L, "attempt to index %s (a %s value)", lua_tostring(L, 2), luaL_typename(L, 1));
+    lua_settop(L, 1);
+    return 1;
+}
+
 static int compile_translation(lua_State *L, struct parser *p, const char *name) {
     struct buf text;
     buf_init(&text);
     if (p->needs_helpers) /* mentioning _ENV makes it the first upvalue */
-        BUF_PUT_LIT(&text, "local _ENVmod,_ENVpack=... return function(...) do local _=_ENV end ");
+        BUF_PUT_LIT(&text, "local _ENVmod,_ENVpack,_ENVhide=... return function(...) do local _=_ENV end ");
     lua_source_write(&p->source, &text);
     if (p->needs_helpers)
         BUF_PUT_LIT(&text, "\nend");
@@ -645,7 +697,8 @@ static int compile_translation(lua_State *L, struct parser *p, const char *name)
         return status;
     lua_pushcfunction(L, lua_operators_modulo);
     lua_pushcfunction(L, pack_arguments);
-    return lua_pcall(L, 2, 1, 0);
+    lua_pushcfunction(L, pass_hidden);
+    return lua_pcall(L, 3, 1, 0);
 }
 
 /* Returns "NAME:LINE: message". Its arguments are an empty chunk that has the script's name, and the parser's error. */

@@ -7,6 +7,9 @@
 
 struct script_keys;
 
+/* In a translation, this character and a number may follow the arguments of a call. They give the call's line. */
+enum { LUA_TRANSLATE_LINE_MARK = '@' };
+
 /* Prepares a new state: `goto` becomes an ordinary name. */
 void lua_translate_open(lua_State *L);
 

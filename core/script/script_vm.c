@@ -14,6 +14,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/script/lua_bugs.h"
 #include "core/script/lua_compat51.h"
 #include "core/script/lua_internals.h"
 #include "core/script/lua_math.h"
@@ -117,6 +118,7 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     lua_numbers_check(vm->L);
     lua_operators_check(vm->L);
     lua_messages_check(vm->L);
+    lua_bugs_open(vm->L);
     lua_translate_open(vm->L);
     lua_newtable(vm->L);
     vm->no_fields = lua_readonly_hash_part(vm->L, -1);

@@ -1,0 +1,10 @@
+/* lua_bugs.h: keeps scripts away from the known bugs of the linked Lua library. Thread: the owner of the lua_State. */
+#pragma once
+
+#include <lua.h>
+
+/* Prepares a new state, before its memory is limited. Aborts if the library's layouts are not the expected ones. */
+void lua_bugs_open(lua_State *L);
+
+/* Call before a script replaces or removes the metatable of the table at `index`. May run the collector. */
+void lua_bugs_prepare_setmetatable(lua_State *L, int index);
