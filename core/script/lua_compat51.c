@@ -80,18 +80,19 @@ static int base_load(lua_State *L) {
     return lua_pcall(L, 1, 1, 0) == LUA_OK ? load_text(L, lib_check_bytes(L, -1), name) : 2;
 }
 
-/* A __tostring metamethod may return any type. */
+/* A __tostring metamethod may return any type. As in Redis, no text has an address, which would weaken address space
+ * randomization. */
 static int base_tostring(lua_State *L) {
     luaL_checkany(L, 1);
     if (luaL_callmeta(L, 1, "__tostring"))
         return 1;
-    if (lua_type(L, 1) == LUA_TNUMBER) {
-        lua_settop(L, 1);
-        lua_tostring(L, 1);
-    } else if (lua_istable(L, 1)) {
-        lua_pushfstring(L, "table: %p", lua_topointer(L, 1));
-    } else {
-        luaL_tolstring(L, 1, NULL);
+    lua_settop(L, 1);
+    switch (lua_type(L, 1)) {
+    case LUA_TNUMBER:
+    case LUA_TSTRING: lua_tostring(L, 1); break;
+    case LUA_TNIL: lua_pushliteral(L, "nil"); break;
+    case LUA_TBOOLEAN: lua_pushstring(L, lua_toboolean(L, 1) ? "true" : "false"); break;
+    default: lua_pushfstring(L, "%s: <opaque>", luaL_typename(L, 1)); break;
     }
     return 1;
 }

@@ -9,8 +9,8 @@ from support.resp import encode
 
 SCRIPTS = 2500
 CHUNK = 50
-# Addresses, and the type names in one message, where Lua 5.1 confuses strings and threads.
-IGNORED = re.compile(r"0x[0-9a-f]{6,}|\(nil\)|two (string|thread) values|string with thread|thread with string")
+# The addresses that Redis 8.8 shows, and the type names in one message, where Lua 5.1 confuses strings and threads.
+IGNORED = re.compile(r"0x[0-9a-f]{6,}|<opaque>|\(nil\)|two (string|thread) values|string with thread|thread with string")
 # Lua 5.1 and 5.4 shorten the source text in a message at different lengths, all above 40 bytes.
 LONG_CHUNK_NAME = re.compile(r'(\[string "(?:(?!"\]).){40}).*?"\]')
 
