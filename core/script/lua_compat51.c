@@ -1,7 +1,12 @@
 /* lua_compat51.c: Lua 5.1 versions of base, coroutine and table functions.
  *
  * Where Lua 5.4 has a similar function, a wrapper adapts the arguments and calls it. List functions use raw access and
- * ignore metamethods, and positions are C ints, as in 5.1. */
+ * ignore metamethods, and positions are C ints, as in 5.1.
+ *
+ * Some differences from 5.1 remain. In a numeric for, a NaN bound runs the body once, and a fractional start is not
+ * rounded by the step. x ^ 2 equals x * x to the last bit, a key of -0 is as in 5.4, and yielding inside a metamethod
+ * or iterator may work. An error quotes 45 bytes of a loadstring chunk, where 5.1 quotes 43, or 63 for a syntax
+ * error. */
 #include "core/script/lua_compat51.h"
 
 #include "core/base/attr.h"

@@ -1,5 +1,10 @@
 /* cmd_ft_define.c: FT.CREATE, FT.ALTER, FT.DROPINDEX and the aliases. Each command runs on every shard.
  *
+ * Unlike in Redis, -@write denies each command that changes an index, and -@read each other command on an index. A
+ * cursor stops working when its user's rules or passwords change. The creator of a TEMPORARY index is found by name,
+ * also after a restart or a failover. Redis shows it as the index's payload_field, and an index that Redis has created
+ * counts as created by `default`. An alias must not begin with "basalt-note:".
+ *
  *   I1  Whether a command succeeds depends only on what all shards have in common, so their definitions stay equal.
  *       Where shards could differ, as on permissions and free memory, one shard decides for all.
  *   I2  A command from an AOF or the primary never fails, because that would stop the replay of the data too. An

@@ -3,7 +3,22 @@
  * Besides the jobs of clients, each primary that has ever had an index runs *syncs*: jobs that only make the
  * definitions equal. One follows at once when its definitions or the cluster's members change. The pauses then double,
  * until the whole cluster runs about two syncs per second. A node that has lost everything starts none, and is found by
- * the others. */
+ * the others.
+ *
+ * What an operator sees in rare cases:
+ *
+ *   - After the primary with the lowest ID has crashed, changes fail for about cluster-node-timeout.
+ *   - A change waits two seconds for a pause or a migration, and then gets TRYAGAIN. It is cancelled if its client
+ *     disconnects. If one primary refuses it, as with OOM or NOPERM, nothing changes.
+ *   - A primary that neither has nor imports slots gets a copy even below min-replicas-to-write. Below
+ *     min-replicas-to-ack, its queries get TRYAGAIN.
+ *   - A node's flush counts towards dropping the indexes for cluster-node-timeout, and later if the node has stayed
+ *     empty and has not restarted. It no longer counts after a change of the definitions, or when the node gets a slot,
+ *     loads a newer snapshot or changes its number of shards. CLUSTER RESET drops the indexes only of a flushed node.
+ *   - The set that was changed last across nodes replaces all others. Without such a change, that of the primaries with
+ *     the most slots wins. So a node from another cluster needs CLUSTER RESET.
+ *   - While a Redis or Valkey primary has slots, changes and FT.INFO are refused. CLUSTER MIGRATION copies definitions
+ *     from and to Redis, but may miss changes on Redis between the first import and the last. */
 #include "shards/search/definitions/definitions.h"
 
 #include "core/base/mem.h"

@@ -252,7 +252,7 @@ def test_the_flush_of_a_spare_node_does_not_count_for_the_slots_that_it_gets(new
 
 
 def test_a_flush_does_not_count_for_the_slots_that_are_imported_later(new_server):
-    """The cluster shrinks to the flushed primary. Source: SEARCH.md."""
+    """The cluster shrinks to the flushed primary. Source: DATA_TYPES.md."""
     nodes = flushed, other = create_cluster(new_server, 2, args={"cluster-allow-replica-migration": "no"})
     run(other.client, CREATE, "HSET doc:{a} t a")
     run(flushed.client, "FLUSHALL")
