@@ -3,6 +3,25 @@
  * A server may have hundreds of limits. A command touches one, and an iteration those whose keyspaces have changed.
  * Only a tick visits all.
  *
+ * maxmemory counts the data, dictionaries, connections, the replication backlog, scripts, users, logs, and deleted
+ * values that are not yet freed; those are freed before a key is evicted or a write refused. It leaves out the fixed
+ * memory of each shard but the first, requests that wait for another shard, partial results, what the AOF and
+ * lagging replicas have yet to get, the Lua interpreters, the working memory of compression, what a snapshot holds,
+ * and the connections of the cluster bus, which anyone who reaches that port can fill.
+ *
+ * A database's limit counts its keys, values, table and shared field names, and in database 0 the search indexes.
+ *
+ *   - Deleted data stops counting at once, even if it is freed later. A single request above the limit is refused.
+ *   - A full database can move keys out with MOVE, but refuses COPY like any write.
+ *   - After SWAPDB or a load, a database that is too large is treated as if its limit had been lowered. Counters and
+ *     policies stay with the numbers. Compressed values load plain as far as maxmemory allows, so the usage can be
+ *     far above the limit for a few seconds. A full sync cannot use reserved memory.
+ *   - In a script or transaction, each write is checked against the database that it goes to, and a script with a
+ *     shebang also against the one in which it begins. These writes, like MOVE, do not wait for that database to
+ *     evict.
+ *   - Values move to flash only during a load, or if the server has nothing else to move or evict. They then count
+ *     at the size of their records, so the usage can rise when they return.
+ *
  *   I1  The first shard that learns of a database's limit allocates its state for all shards. Each shard sets up its
  *       own part before it makes an offer, and no other reads more than that offer.
  *   I2  That state is never freed while the shards run, because a reclaim run may outlast its limit. A limit that has
