@@ -5,14 +5,13 @@ Redis 8.12.2 never makes way, so it keeps the keys in each of these tests."""
 import signal
 
 import pytest
-from test_restarted_roles import deploy_watched
-from test_sentinel_handover import ask, site, state  # noqa: F401
-from test_sync_election import deploy
-
 from support.cluster import create_cluster
 from support.replication import DEBUG
 from support.sentinel import Deployment
 from support.wait import suspend, wait_until
+from test_restarted_roles import deploy_watched
+from test_sentinel_handover import ask, site, state  # noqa: F401
+from test_sync_election import deploy
 
 KEYS = [f"{{b}}{i}" for i in range(100)]
 SUPERSEDED = "may lack acknowledged writes"

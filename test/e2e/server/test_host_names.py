@@ -8,7 +8,6 @@ import ssl
 from pathlib import Path
 
 import pytest
-
 from support import slot_migration, tls
 from support.cluster import create_cluster
 from support.preload import build_library
