@@ -5,7 +5,7 @@
  *   I1  on_gone is called exactly once, when the socket is gone and in_flight == 0.
  *   I2  After conn_close, on_commands is not called and replies are dropped.
  *   I3  The peer's FIN or reset closes the connection only after every complete command received has run and, unless
- *       the socket is broken, every reply is sent. As in Redis, a command that blocks (BLPOP, WAIT, CLIENT PAUSE) is
+ *       the socket is broken, every reply is sent. As in Redis, a command that blocks (BLPOP, WAIT) or is postponed is
  *       cancelled instead, together with the input after it. */
 #include "net/conn.h"
 
@@ -76,8 +76,16 @@ void conn_check_gone(struct conn *conn) {
         conn->host->on_gone(conn); /* I1 */
 }
 
+/* True if the commands that wait in the input are cancelled once the peer has left (I3). */
+static bool conn_may_cancel_input(const struct conn *conn) {
+    if (conn->postponement == CONN_POSTPONED_IF_LAST)
+        return conn->input.query.len - conn->input.query_start == conn->input.taken_bytes;
+    return conn->postponement == CONN_POSTPONED;
+}
+
 bool conn_is_finished(const struct conn *conn) {
-    bool is_input_done = conn->is_postponed ? conn->is_abandoned : conn->is_input_ended && !conn->is_blocked;
+    bool is_input_done =
+        conn_may_cancel_input(conn) ? conn->is_abandoned : conn->is_input_ended && !conn->is_blocked;
     return is_input_done && !conn->is_reading && reply_order_is_idle(&conn->order);
 }
 

@@ -186,6 +186,13 @@ enum conn_close_reason : uint8_t {
     CONN_CLOSED_BY_HAND_OVER,
 };
 
+/* Whether the command at which a connection is suspended is cancelled if the peer leaves. */
+enum conn_postponement : uint8_t {
+    CONN_NOT_POSTPONED,     /* no: it runs once the connection is resumed */
+    CONN_POSTPONED,         /* yes, with the input after it, as under CLIENT PAUSE */
+    CONN_POSTPONED_IF_LAST, /* only if no input follows it */
+};
+
 /* Who has the connection's socket. */
 enum conn_socket_state : uint8_t {
     CONN_SOCKET_ATTACHED, /* the host's event loop has it; also the state of a connection that never had a socket */
@@ -301,7 +308,7 @@ struct conn {
     bool is_blocked; /* parsing is suspended until conn_resume */
     bool is_reading; /* inside conn_read: conn_resume must not re-enter */
     /* Two reasons for is_blocked, which can apply together. The host sets them, and conn_resume clears them. */
-    bool is_postponed;        /* CLIENT PAUSE has suspended the connection */
+    enum conn_postponement postponement;
     bool is_waiting_for_turn; /* the connection is queued behind the others (shards/runtime/turn.h) */
     bool is_input_ended;      /* FIN or a socket error: no more bytes will arrive */
 

@@ -339,7 +339,8 @@ static size_t conn_read_ahead_bytes(const struct conn *conn) {
         return conn->host->query_max_bytes;
     if (conn->is_waiting_for_turn)
         return CONN_TURN_READ_AHEAD_BYTES;
-    return conn->is_postponed || conn_is_before_wait_position(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
+    bool is_postponed = conn->postponement != CONN_NOT_POSTPONED;
+    return is_postponed || conn_is_before_wait_position(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
 }
 
 void conn_apply_backpressure(struct conn *conn) {
@@ -446,7 +447,8 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
 void conn_resume(struct conn *conn) {
     if (!conn->is_blocked || conn->is_reading || conn->close_asap)
         return;
-    conn->is_blocked = conn->is_postponed = conn->is_waiting_for_turn = false;
+    conn->is_blocked = conn->is_waiting_for_turn = false;
+    conn->postponement = CONN_NOT_POSTPONED;
     conn->activity.last_ms = conn->host->now_ms;
     conn->is_reading = true;
     conn_read_query(conn);

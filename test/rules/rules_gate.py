@@ -13,7 +13,7 @@ READERS = (
 )
 STATE = re.compile(r"(?:->|\.)gate\s*->|\bgate__\w+")
 STATE_HEADER = re.compile(r'#\s*include\s*"shards/request/gate/gate_state\.h"')
-COUNTER = re.compile(r"\bgate_(?:close|open|set)\s*\([^;]*(GATE_BACKPRESSURE|GATE_STREAM_PAUSED)")
+COUNTER = re.compile(r"\bgate_(?:close|open|set)\s*\([^;]*(GATE_BACKPRESSURE|GATE_SEALED|GATE_STREAM_PAUSED)")
 SINGLE_REASON = re.compile(r"\b(gate_is_closed|gate_is_in_force|gate_aof_fault|client_pause_until_ms)\s*\(")
 
 

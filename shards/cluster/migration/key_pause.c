@@ -22,6 +22,13 @@ static bool is_key_paused(const struct shard *shard, struct bytes key) {
     return false;
 }
 
+static bool key_pause_has_slots(const struct migration *local) {
+    for (size_t i = 0; i < local->pauses.count; i++)
+        if (local->pauses.items[i]->has_slots)
+            return true;
+    return false;
+}
+
 void key_pause_apply(struct shard *shard, struct key_pause *pause) {
     struct migration *local = shard->migration;
     size_t count = shard->migration->pauses.count;
@@ -36,7 +43,7 @@ void key_pause_apply(struct shard *shard, struct key_pause *pause) {
         conn_suspend_end(shard, SUSPEND_MIGRATION);
         migration__wake(shard);
     }
-    gate_pause_keys(shard, local->pauses.count != 0 ? is_key_paused : NULL);
+    gate_pause_keys(shard, local->pauses.count != 0 ? is_key_paused : NULL, key_pause_has_slots(local));
     client_pause_recheck_retries(shard);
     shard_observe_changes(shard, &local->is_observing, local->pauses.count != 0);
 }

@@ -14,6 +14,7 @@ struct key_pause {
     /* Called on a key's owner for every change during the pause. May be NULL. */
     void (*on_changed)(struct key_pause *pause, const struct shard *shard, int db, struct bytes key,
                        uint64_t hash);
+    bool has_slots; /* the keys are those of slots that are being handed off */
     bool is_on;
     bool is_changing; /* some shard has not seen `is_on` yet */
 };

@@ -144,7 +144,7 @@ struct slot_exporter *slot_exporter__new(const struct config *config, struct slo
                                .main = channel_of(request),
                                .level = find_peer_level(config, shard_conn_of(request->to.conn)->slot_peer),
                                .acked_bytes = -1,
-                               .pause.has_key = export_has_key,
+                               .pause = {.has_key = export_has_key, .has_slots = true},
                                .has_new_ack = true};
     repl_stream_init(&exporter->stream);
     return exporter;

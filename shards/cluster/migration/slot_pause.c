@@ -32,7 +32,8 @@ void slot_pause__note_view(struct shard *shard) {
     bool is_on = slots_view(shard)->paused_for != CLUSTER_VIEW_NONE && !INJECTED(PAUSE_FORGOTTEN);
     if (is_on == pause->keys.is_on)
         return;
-    *pause = (struct slot_pause){.keys = {.has_key = view_pauses_key, .is_on = is_on}, .shard = shard};
+    *pause = (struct slot_pause){.keys = {.has_key = view_pauses_key, .has_slots = true, .is_on = is_on},
+                                 .shard = shard};
     key_pause_apply(shard, &pause->keys);
 }
 

@@ -176,6 +176,11 @@ static void run_later(struct shard *shard, struct blocked_client_part *part,
     link_push_back(&shard->wait_queue->needs_locks, &part->link);
 }
 
+/* True if the client's command must not take a new place in the serial order now. */
+static bool waits_at_gate(const struct shard *shard, const struct blocked_client *w) {
+    return gate_check(shard, GATE_FOR_UNBLOCKED, w->request.command->flags, NULL) == GATE_WAIT;
+}
+
 /* Retries the client now if possible. Returns false if the retry is pending instead. */
 static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
     struct blocked_client_part *part = entry->part;
@@ -186,7 +191,7 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         try_to_serve(shard, part, NULL);
         return true;
     }
-    if (w->mode == BLOCKED_CLIENT_TXN) {
+    if (w->mode == BLOCKED_CLIENT_TXN || (!shard->wait_queue->holds_locks && waits_at_gate(shard, w))) {
         request_txn_retry(shard, part);
         return false;
     }
@@ -350,10 +355,10 @@ static void retry_locked(struct shard *shard, void *ctx) {
     struct blocked_client_part *part = ctx;
     struct blocked_client *w = part->client;
     struct request r = w->request;
-    /* The retry may have queued behind the drain of CLIENT PAUSE. It is then passed to the coordinator, which postpones
-     * it. */
-    bool is_paused = gate_check(shard, GATE_FOR_UNBLOCKED, r.command->flags, NULL) == GATE_WAIT &&
-                     !blocked_client_is_done(w);
+    /* The retry may have queued behind the drain of a pause, or behind the final snapshot. It is then passed to the
+     * coordinator, which postpones it. The clients behind it must not use its place either. */
+    bool has_place = !waits_at_gate(shard, w);
+    bool is_paused = !has_place && !blocked_client_is_done(w);
     bool is_claimed = !is_paused && blocked_client_claim(w); /* I1 */
     /* Admit before entering the reservation, because evictions must not go into it. */
     bool is_refused = is_claimed && !wait_queue_admit(shard, w, &w->reply);
@@ -365,8 +370,8 @@ static void retry_locked(struct shard *shard, void *ctx) {
         request_txn_retry(shard, part);
     if (is_claimed)
         end_claim(shard, part, is_refused || retry_command(shard, w, part->only ? &part->only->name : NULL));
-    if (wait_queue_is_due(shard->wait_queue))
-        wait_queue_serve(shard);
+    if (wait_queue_is_due(shard->wait_queue) && !gate_is_loading(shard->server))
+        serve_all(shard, has_place);
     uint64_t lsn = shard->has_lsns ? commit_end(shard, &r) : 0;
     effect_reservation_leave(shard);
     (void)effect_reservation_finish(shard, &part->reservation);

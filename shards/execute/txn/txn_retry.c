@@ -262,8 +262,11 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
         if (retry->needs.is_killed) {
             BUF_PUT_LIT(&refusal, TXN_RETRY_KILLED);
         } else if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {
+            retry->has_waited = true;
             link_push_back(&shard->postponed_retries, &retry->link);
             continue;
+        } else if (retry->has_waited && refusal.len == 0 && gate_request_is_cancelled(r)) {
+            buf_put_bytes(&refusal, reply_err_text(REPLY_ERR_UNBLOCKED));
         }
         bool is_admitted = admit(shard, r, buf_bytes(&refusal));
         buf_deinit(&refusal);

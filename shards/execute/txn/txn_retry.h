@@ -61,6 +61,7 @@ struct txn_retry {
     struct deferred *deferred;
     struct retry_needs needs;
     struct exec_write_step write_step; /* with REQUEST_IS_REPEATED */
+    bool has_waited;                   /* the gate has postponed it */
 };
 
 /* False if no request can lack a key, because there is one shard and all values are in RAM. */

@@ -329,6 +329,7 @@ bool repl_primary_has_online_replica(const struct server *server) {
 void repl_primary_begin_drain(struct shard *shard) {
     struct repl_primary *primary = shard->server->repl.primary;
     must(primary->drain_round == 0);
+    gate_close(shard->server, GATE_FAILOVER);
     gate_cause_set(shard->server, GATE_CAUSE_FINAL_SYNC, true);
     primary->drain_round = shard->server->repl.history->started_round + 2;
     repl_wake(shard);
@@ -350,4 +351,5 @@ void repl_primary_end_drain(struct server *server) {
     must(server->repl.primary->drain_round != 0);
     server->repl.primary->drain_round = 0;
     gate_cause_set(server, GATE_CAUSE_FINAL_SYNC, false);
+    gate_open(server, GATE_FAILOVER);
 }

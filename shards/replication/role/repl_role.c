@@ -322,7 +322,14 @@ void repl_role__begin_failover(struct shard *shard) {
     must(shard->server->repl.role->failover == REPL_FAILOVER_NONE);
     shard->server->repl.role->failover = REPL_FAILOVER_WAITING;
     shard->server->repl.role->failover_offset = -1;
+    gate_close(shard->server, GATE_FAILOVER);
     hold_writes(shard);
+}
+
+void repl_role__set_paused(struct server *server, bool is_paused) {
+    if (is_paused != server->repl.role->is_paused)
+        gate_set(server, GATE_FAILOVER, is_paused);
+    server->repl.role->is_paused = is_paused;
 }
 
 void repl_role__end_failover(struct shard *shard, const char *failure) {
@@ -330,6 +337,7 @@ void repl_role__end_failover(struct shard *shard, const char *failure) {
     if (server->repl.role->failover == REPL_FAILOVER_NONE)
         return;
     server->repl.role->failover = REPL_FAILOVER_NONE;
+    gate_open(server, GATE_FAILOVER);
     if (failure == NULL)
         return;
     logger_log_detail(&server->logger, LOGLEVEL_WARNING, failure, "FAILOVER aborted");

@@ -85,6 +85,9 @@ void repl_role__set_source(struct shard *shard, const struct acceptor_address *s
 /* Holds writes and starts a FAILOVER to replica->host, or to any replica if that is empty. */
 void repl_role__begin_failover(struct shard *shard);
 
+/* Begins or ends the pause of a cluster's manual failover (replication_set_role). */
+void repl_role__set_paused(struct server *server, bool is_paused);
+
 /* Ends the FAILOVER, if any: as a replica if `failure` is NULL, and otherwise as a primary. */
 void repl_role__end_failover(struct shard *shard, const char *failure);
 

@@ -238,7 +238,7 @@ void replication_stop(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     history->is_stopped = true;
     role->has_own_id |= role->is_paused; /* a paused primary keeps the ID that its final snapshot has */
-    role->is_paused = false;
+    repl_role__set_paused(shard->server, false);
     repl_handover__end(shard->server);
     repl_role__end_failover(shard, "the server is shutting down");
     replica->source.port = 0;

@@ -18,7 +18,7 @@ void replication_set_role(struct shard *shard, const char *id, const char *host,
     if (strcmp(host, replica->host) == 0 && port == replica->port && is_paused == role->is_paused &&
         !replica_link_has_failed(replica))
         return;
-    role->is_paused = is_paused;
+    repl_role__set_paused(shard->server, is_paused);
     if (is_same_node)
         repl_role__set_address(shard, host, port);
     else

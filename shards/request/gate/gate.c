@@ -72,7 +72,8 @@ enum {
     [GATE_TOO_FEW_REPLICAS] = {WRITES, CMD_COPIES, GATE_REFUSE, REFUSAL_NOREPLICAS}
 #define WAIT_FOR_CLIENT_PAUSE(flags) [GATE_PAUSE_WRITES] = WAIT(flags), [GATE_PAUSE_ALL] = WAIT(flags)
 #define WAIT_FOR_ALL_PAUSES                                                                                  \
-    [GATE_BACKPRESSURE] = WAIT(ANY), [GATE_STREAM_PAUSED] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)
+    [GATE_BACKPRESSURE] = WAIT(ANY), [GATE_SEALED] = WAIT(ANY), [GATE_STREAM_PAUSED] = WAIT(ANY),            \
+    WAIT_FOR_CLIENT_PAUSE(ANY)
 
 static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
     [GATE_FOR_COMMAND] = {
@@ -81,15 +82,22 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
         [GATE_STALE] = REFUSE_UNLESS(CMD_STALE, MASTERDOWN),
         REFUSE_NEW_WRITES,
         [GATE_BACKPRESSURE] = WAIT(APPENDS),
+        [GATE_SEALED] = WAIT(APPENDS),
         [GATE_STREAM_PAUSED] = WAIT(APPENDS | PROPAGATES),
+        [GATE_FAILOVER] = WAIT(PROPAGATES),
         [GATE_PROMOTION] = WAIT(CMD_READONLY),
         [GATE_PAUSE_WRITES] = WAIT(PROPAGATES),
         [GATE_PAUSE_ALL] = WAIT(ANY),
         [GATE_HOLD] = WAIT(ANY),
         [GATE_KEYS_MOVING] = WAIT(PROPAGATES),
+        [GATE_SLOTS_MOVING] = WAIT(PROPAGATES),
     },
     [GATE_FOR_PING] = {REFUSE_ON_DISK_ERRORS},
-    [GATE_FOR_BUSY] = {[GATE_BACKPRESSURE] = WAIT(APPENDS), [GATE_STREAM_PAUSED] = WAIT(APPENDS)},
+    [GATE_FOR_BUSY] = {
+        [GATE_BACKPRESSURE] = WAIT(APPENDS),
+        [GATE_SEALED] = WAIT(APPENDS),
+        [GATE_STREAM_PAUSED] = WAIT(APPENDS),
+    },
     /* A running script cannot wait. It has already waited as a command or a retry. */
     [GATE_FOR_SCRIPT] = {
         [GATE_DEMOTED] = REFUSE(APPENDS, READONLY),
@@ -104,11 +112,13 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
         REFUSE_NEW_WRITES,
     },
     /* Admission has accepted a retried request despite the disk. It stops only where it would come too late for the
-     * replicas. */
+     * replicas or the final snapshot. */
     [GATE_FOR_RETRY] = {
         [GATE_LOADING] = REFUSE_UNLESS(CMD_LOADING, LOADING),
         [GATE_DEMOTED] = REFUSE(WRITES, READONLY),
+        [GATE_SUPERSEDED] = REFUSE(WRITES, SUPERSEDED),
         [GATE_TOO_FEW_REPLICAS] = REFUSE(WRITES, NOREPLICAS),
+        [GATE_SEALED] = WAIT(APPENDS),
         [GATE_STREAM_PAUSED] = WAIT(PROPAGATES),
         WAIT_FOR_CLIENT_PAUSE(PROPAGATES),
         [GATE_HOLD] = WAIT(ANY),
@@ -117,14 +127,26 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
     /* An unordered request (lock_wait.h) waits by returning to its coordinator, which then decides as for a retry. */
     [GATE_FOR_UNORDERED] = {
         [GATE_DEMOTED] = WAIT(WRITES),
+        [GATE_SUPERSEDED] = WAIT(WRITES),
         [GATE_TOO_FEW_REPLICAS] = WAIT(WRITES),
+        [GATE_SEALED] = WAIT(ANY),
         [GATE_STREAM_PAUSED] = WAIT(ANY),
         WAIT_FOR_CLIENT_PAUSE(ANY),
         [GATE_HOLD] = WAIT(ANY),
         [GATE_KEYS_MOVING] = WAIT(PROPAGATES),
     },
     [GATE_FOR_BLOCKING] = {[GATE_DEMOTED] = REFUSE(WRITES, READONLY)},
-    [GATE_FOR_UNBLOCKED] = {REFUSE_NEW_WRITES, WAIT_FOR_CLIENT_PAUSE(APPENDS)},
+    /* A client that its waking command serves at once shares that command's place, and is only asked for a refusal.
+     * Any other waits by returning to its coordinator, which then decides as for a retry. */
+    [GATE_FOR_UNBLOCKED] = {
+        [GATE_SUPERSEDED] = REFUSE(WRITES, SUPERSEDED),
+        REFUSE_NEW_WRITES,
+        [GATE_SEALED] = WAIT(APPENDS),
+        [GATE_STREAM_PAUSED] = WAIT(APPENDS),
+        WAIT_FOR_CLIENT_PAUSE(APPENDS),
+        [GATE_HOLD] = WAIT(APPENDS),
+        [GATE_KEYS_MOVING] = WAIT(APPENDS),
+    },
     /* A stream is never refused: its source has accepted the writes. */
     [GATE_FOR_PRIMARY] = {WAIT_FOR_ALL_PAUSES, [GATE_REPLICA_AOF_ERROR] = WAIT(ANY)},
     [GATE_FOR_IMPORT] = {WAIT_FOR_ALL_PAUSES, [GATE_REPLICA] = WAIT(ANY)},
@@ -137,7 +159,7 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
     },
     [GATE_FOR_EXPIRY] = {[GATE_LOADING] = WAIT(ANY), [GATE_HANDOVER] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)},
     /* Until a FAILOVER has ended, its target may still be a replica, and would send the client back. */
-    [GATE_FOR_REDIRECT] = {[GATE_STREAM_PAUSED] = WAIT(ANY)},
+    [GATE_FOR_REDIRECT] = {[GATE_STREAM_PAUSED] = WAIT(ANY), [GATE_FAILOVER] = WAIT(ANY)},
     [GATE_FOR_LAST_INPUT] = {WAIT_FOR_CLIENT_PAUSE(ANY)},
 };
 #undef WAIT
@@ -163,7 +185,15 @@ uint32_t gate__select(uint32_t reasons, enum gate_caller caller, uint32_t flags,
 
 /* ---- the server's word (gate_state.h) ---- */
 
-enum { FAULT_SHIFT = 24, FAULT_MAX = 0xff, BACKPRESSURE_SHIFT = 32, STREAM_SHIFT = 48, COUNTER_MAX = 0xffff };
+enum { FAULT_SHIFT = 24, FAULT_MAX = 0xff };
+
+/* The bits of each reason that is a counter. The wide ones count up to a few causes on every shard. */
+static const uint64_t counter_masks[GATE_REASON_COUNT] = {
+    [GATE_BACKPRESSURE] = UINT64_C(0xfff) << 32,
+    [GATE_SEALED] = UINT64_C(0xf) << 44,
+    [GATE_STREAM_PAUSED] = UINT64_C(0xfff) << 48,
+    [GATE_FAILOVER] = UINT64_C(0xf) << 60,
+};
 
 #define FLAG_REASONS                                                                                         \
     (GATE_BIT(GATE_LOADING) | GATE_BIT(GATE_SUPERSEDED) | GATE_BIT(GATE_SNAPSHOT_ERROR) |                    \
@@ -171,23 +201,22 @@ enum { FAULT_SHIFT = 24, FAULT_MAX = 0xff, BACKPRESSURE_SHIFT = 32, STREAM_SHIFT
      GATE_BIT(GATE_HANDOVER))
 
 static_assert((int)GATE_REASON_COUNT <= FAULT_SHIFT, "the flags end before the AOF's error");
+static_assert(GATE_CAUSE_COUNT * SHARDS_MAX < 0xfff, "a wide counter has room for each cause on each shard");
 static_assert((int)ERR_COUNT <= FAULT_MAX, "the AOF's error fits in its field");
 
 static uint64_t load_word(const struct server *server) {
     return atomic_load(&server->gate->word);
 }
 
-/* The position of the reason's counter; 0 if the reason is a flag. */
-static unsigned counter_shift(enum gate_reason reason) {
-    if (GATE_BIT(reason) & FLAG_REASONS)
-        return 0;
-    must(reason == GATE_BACKPRESSURE || reason == GATE_STREAM_PAUSED);
-    return reason == GATE_BACKPRESSURE ? BACKPRESSURE_SHIFT : STREAM_SHIFT;
+/* The bits of the reason's counter; 0 if the reason is a flag. */
+static uint64_t counter_mask(enum gate_reason reason) {
+    must(counter_masks[reason] != 0 || (GATE_BIT(reason) & FLAG_REASONS));
+    return counter_masks[reason];
 }
 
 static bool word_has(uint64_t word, enum gate_reason reason) {
-    unsigned shift = counter_shift(reason);
-    return (shift != 0 ? word >> shift & COUNTER_MAX : word & GATE_BIT(reason)) != 0;
+    uint64_t mask = counter_mask(reason);
+    return (word & (mask != 0 ? mask : GATE_BIT(reason))) != 0;
 }
 
 static enum err word_fault(uint64_t word) {
@@ -195,22 +224,22 @@ static enum err word_fault(uint64_t word) {
 }
 
 void gate_close(struct server *server, enum gate_reason reason) {
-    unsigned shift = counter_shift(reason);
-    if (shift == 0) {
+    uint64_t mask = counter_mask(reason);
+    if (mask == 0) {
         atomic_fetch_or(&server->gate->word, GATE_BIT(reason));
         return;
     }
-    uint64_t before = atomic_fetch_add(&server->gate->word, UINT64_C(1) << shift);
-    must((before >> shift & COUNTER_MAX) != COUNTER_MAX); /* I1 */
+    uint64_t before = atomic_fetch_add(&server->gate->word, UINT64_C(1) << __builtin_ctzll(mask));
+    must((before & mask) != mask); /* I1 */
 }
 
 void gate_open(struct server *server, enum gate_reason reason) {
-    unsigned shift = counter_shift(reason);
-    if (shift == 0) {
+    uint64_t mask = counter_mask(reason);
+    if (mask == 0) {
         atomic_fetch_and(&server->gate->word, ~(uint64_t)GATE_BIT(reason));
         return;
     }
-    uint64_t before = atomic_fetch_sub(&server->gate->word, UINT64_C(1) << shift);
+    uint64_t before = atomic_fetch_sub(&server->gate->word, UINT64_C(1) << __builtin_ctzll(mask));
     must(word_has(before, reason)); /* I1 */
 }
 
@@ -247,11 +276,14 @@ void gate_set_has_aof(struct shard *shard, bool has_aof) {
     shard->gate->has_aof = has_aof;
 }
 
-void gate_pause_keys(struct shard *shard, bool (*is_moving)(const struct shard *shard, struct bytes key)) {
+void gate_pause_keys(struct shard *shard, bool (*is_moving)(const struct shard *shard, struct bytes key),
+                     bool has_slots) {
+    dcheck(is_moving != NULL || !has_slots);
     if ((is_moving != NULL) != (shard->gate->is_moving != NULL))
         gate_cause_set(shard->server, GATE_CAUSE_MIGRATION, is_moving != NULL);
     shard->gate->is_moving = is_moving;
     gate__set_local(shard->gate, GATE_KEYS_MOVING, is_moving != NULL);
+    gate__set_local(shard->gate, GATE_SLOTS_MOVING, has_slots);
 }
 
 void gate_configure(struct shard *shard) {
@@ -297,7 +329,9 @@ static uint32_t find_server_reasons(const struct shard *shard, uint64_t word) {
            bit_if(GATE_REPLICA_AOF_ERROR,
                   has_fault && !config_replication(config)->replica_ignore_disk_write_errors) |
            bit_if(GATE_BACKPRESSURE, word_has(word, GATE_BACKPRESSURE)) |
-           bit_if(GATE_STREAM_PAUSED, word_has(word, GATE_STREAM_PAUSED));
+           bit_if(GATE_SEALED, word_has(word, GATE_SEALED)) |
+           bit_if(GATE_STREAM_PAUSED, word_has(word, GATE_STREAM_PAUSED)) |
+           bit_if(GATE_FAILOVER, word_has(word, GATE_FAILOVER));
 }
 
 ATTR_NOINLINE static uint32_t derive_reasons(const struct shard *shard, uint64_t word, bool is_replica) {

@@ -24,8 +24,11 @@ struct shard;
  *
  *   F  a flag of the server: gate_close and gate_open set and clear it, and repeating either has no effect
  *   C  a counter of the server: features raise and lower it through gate_cause.h, which reports stalls
+ *   N  a counter of the server that only accompanies another: each gate_close needs its own gate_open
  *   S  a state of one shard, set by client_pause.h or gate_pause_keys
- *   D  derived by the gate from the role, the configuration and the other state */
+ *   D  derived by the gate from the role, the configuration and the other state
+ *
+ * gate_promise_test.c states what each reason promises. */
 enum gate_reason {
     GATE_LOADING,           /* F: data is being loaded */
     GATE_DEMOTED,           /* D: this shard already works as part of a read-only replica */
@@ -39,14 +42,17 @@ enum gate_reason {
     GATE_TOO_FEW_REPLICAS,  /* D: a primary is below min-replicas-to-write or min-replicas-to-ack */
     GATE_REPLICA,           /* D: this shard works as part of a replica, whether read-only or not */
     GATE_REPLICA_AOF_ERROR, /* D: the AOF has an error, and replica-ignore-disk-write-errors is no */
-    GATE_BACKPRESSURE,  /* C: a buffer for the disk is full, or a shutdown or failover would lose writes */
+    GATE_BACKPRESSURE, /* C: a full buffer or a long script holds back new writes; admitted ones may finish */
+    GATE_SEALED,       /* C: any further write would be lost, at a shutdown or a demotion */
     GATE_STREAM_PAUSED, /* C: nothing may be added to the replication stream, not even a PUBLISH */
+    GATE_FAILOVER,      /* N: a failover or shutdown waits for replicas; only with GATE_STREAM_PAUSED */
     GATE_PROMOTION,     /* F: a promoted replica has writes left to apply; only with GATE_STREAM_PAUSED */
     GATE_HANDOVER,      /* F: this primary waits to be replaced; only with GATE_STREAM_PAUSED */
     GATE_PAUSE_WRITES,  /* S: CLIENT PAUSE WRITE */
     GATE_PAUSE_ALL,     /* S: CLIENT PAUSE ALL */
     GATE_HOLD,          /* S: a transaction is about to change the rules of admission */
     GATE_KEYS_MOVING,   /* S: some keys are being migrated */
+    GATE_SLOTS_MOVING,  /* S: those keys are slots that are being handed off; only with GATE_KEYS_MOVING */
     GATE_REASON_COUNT,
 };
 
@@ -112,7 +118,7 @@ bool gate_is_loading(const struct server *server);
 /* Records the levels of those who read this primary's writes, as bits 1 << enum repl_level. Thread: shard 0. */
 void gate_set_reader_levels(struct server *server, unsigned levels);
 
-/* Close and open the gate for a reason that is marked F or C in enum gate_reason. */
+/* Close and open the gate for a reason that is marked F, C or N in enum gate_reason. */
 void gate_close(struct server *server, enum gate_reason reason);
 void gate_open(struct server *server, enum gate_reason reason);
 
@@ -126,8 +132,10 @@ enum err gate_set_aof_fault(struct server *server, enum err fault);
  * appendonly no, because their replies would wait for that file. */
 void gate_set_has_aof(struct shard *shard, bool has_aof);
 
-/* Closes GATE_KEYS_MOVING for the keys for which `is_moving` returns true. NULL opens it. */
-void gate_pause_keys(struct shard *shard, bool (*is_moving)(const struct shard *shard, struct bytes key));
+/* Closes GATE_KEYS_MOVING for the keys for which `is_moving` returns true. NULL opens it. `has_slots` closes
+ * GATE_SLOTS_MOVING too. */
+void gate_pause_keys(struct shard *shard, bool (*is_moving)(const struct shard *shard, struct bytes key),
+                     bool has_slots);
 
 /* Call when the shard has a new configuration. */
 void gate_configure(struct shard *shard);
@@ -140,7 +148,7 @@ bool gate_needs_snapshots(const struct config *config);
  * Only for the feature that sets the reason, and for reports such as INFO. test/rules/rules_gate.py lists the
  * callers. */
 
-/* True if a reason marked F or C is closed, even if the configuration ignores it. */
+/* True if a reason marked F, C or N is closed, even if the configuration ignores it. */
 bool gate_is_closed(const struct server *server, enum gate_reason reason);
 
 /* True if any kind of reason is closed for this shard, and the configuration does not ignore it. */

@@ -2,7 +2,10 @@
  *
  *   I1  A connection is on the list of a reason only while is_blocked, that is, while it has a postponed command.
  *   I2  A client cannot observe a hold. Unlike a paused one, it does not count as blocked, and its commands run even
- *       if it has disconnected. */
+ *       if it has disconnected.
+ *   I3  A client that leaves during a pause that Redis has too loses its waiting commands, as in Redis. Behind any
+ *       other wait they run, because Redis would have run them, and the client may only have ended its input. The
+ *       exception is a blocking pop with nothing after it: its element would be lost, and stays in its key instead. */
 #include "shards/request/gate/gate_request.h"
 
 #include "shards/request/gate/client_pause.h"
@@ -15,7 +18,12 @@
 #include "shards/runtime/server.h"
 
 /* The reasons that any thread may open. Each shard polls for their end. */
-#define SERVER_PAUSES (GATE_BIT(GATE_BACKPRESSURE) | GATE_BIT(GATE_STREAM_PAUSED) | GATE_BIT(GATE_PROMOTION))
+#define SERVER_PAUSES                                                                                        \
+    (GATE_BIT(GATE_BACKPRESSURE) | GATE_BIT(GATE_SEALED) | GATE_BIT(GATE_STREAM_PAUSED) |                    \
+     GATE_BIT(GATE_FAILOVER) | GATE_BIT(GATE_PROMOTION))
+
+/* The reasons that concern only some keys. */
+#define KEY_PAUSES (GATE_BIT(GATE_KEYS_MOVING) | GATE_BIT(GATE_SLOTS_MOVING))
 
 /* The flags by which the gate judges one command. A script has CMD_MAY_REPLICATE if its own flags let it write.
  * Otherwise it is a read, like EVAL_RO. */
@@ -75,19 +83,34 @@ static uint32_t find_waits(struct shard *shard, enum gate_caller caller, const s
     if (reasons == 0) /* no flags would make it wait, so scripts need not be looked up */
         return 0;
     uint32_t waits = gate__select(reasons, caller, find_flags(shard, request), GATE_WAIT);
-    if ((waits & GATE_BIT(GATE_KEYS_MOVING)) && !may_change_moving_keys(shard, request))
-        waits &= ~GATE_BIT(GATE_KEYS_MOVING);
+    if ((waits & KEY_PAUSES) && !may_change_moving_keys(shard, request))
+        waits &= ~KEY_PAUSES;
     return waits;
 }
 
 /* ---- new commands ---- */
 
-static enum suspend_reason choose_list(uint32_t waits) {
-    if (waits & SERVER_PAUSES)
-        return SUSPEND_WRITE_BUFFER;
+/* Where a connection waits, and what becomes of its command if the client leaves meanwhile. */
+struct gate_wait {
+    enum suspend_reason list;
+    enum conn_postponement postponement;
+};
+
+/* The pauses that Redis has come first, so that the command is cancelled exactly while one of them lasts (I3). */
+static struct gate_wait choose_wait(uint32_t waits, const struct command *command) {
     if (waits & GATE_CLIENT_PAUSES)
-        return SUSPEND_PAUSE;
-    return waits & GATE_BIT(GATE_HOLD) ? SUSPEND_HOLD : SUSPEND_MIGRATION;
+        return (struct gate_wait){SUSPEND_PAUSE, CONN_POSTPONED};
+    if (waits & GATE_BIT(GATE_FAILOVER))
+        return (struct gate_wait){SUSPEND_FAILOVER, CONN_POSTPONED};
+    if (waits & GATE_BIT(GATE_SLOTS_MOVING))
+        return (struct gate_wait){SUSPEND_MIGRATION, CONN_POSTPONED};
+    enum conn_postponement postponement =
+        command_has(command, TRAIT_BLOCKING_POP) ? CONN_POSTPONED_IF_LAST : CONN_NOT_POSTPONED;
+    if (waits & SERVER_PAUSES)
+        return (struct gate_wait){SUSPEND_WRITE_BUFFER, postponement};
+    if (waits & GATE_BIT(GATE_HOLD))
+        return (struct gate_wait){SUSPEND_HOLD, CONN_NOT_POSTPONED}; /* I2: a hold cannot be observed */
+    return (struct gate_wait){SUSPEND_MIGRATION, postponement};
 }
 
 bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_caller caller,
@@ -104,13 +127,15 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_cal
     uint32_t waits = find_waits(shard, caller, request, exempt);
     if (waits == 0)
         return false;
-    enum suspend_reason list = choose_list(waits);
-    conn->is_postponed = list == SUSPEND_PAUSE; /* I2 */
-    conn_suspend(conn, list);                   /* I1 */
+    struct gate_wait wait = choose_wait(waits, request->command);
+    conn->postponement = wait.postponement;
+    conn_suspend(conn, wait.list); /* I1 */
     return true;
 }
 
 void gate_request_resume(struct shard *shard) {
+    if (conn_suspend_has_any(shard, SUSPEND_FAILOVER) && !gate_is_closed(shard->server, GATE_FAILOVER))
+        conn_suspend_end(shard, SUSPEND_FAILOVER);
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) && !(gate__find_reasons(shard) & SERVER_PAUSES))
         conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
     client_pause_resume_held(shard);
@@ -156,4 +181,11 @@ enum gate_verdict gate_request_check(struct shard *shard, enum gate_caller calle
     return gate_refuses(shard, caller, flags, error) ? GATE_REFUSE : GATE_RUN;
 }
 
+bool gate_request_is_cancelled(const struct request *r) {
+    const struct conn *conn = r->to.conn;
+    bool is_last = conn->input.query.len == conn->input.query_start;
+    return command_has(r->command, TRAIT_BLOCKING_POP) && conn->is_abandoned && is_last;
+}
+
 #undef SERVER_PAUSES
+#undef KEY_PAUSES

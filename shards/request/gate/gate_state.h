@@ -22,8 +22,10 @@ struct gate_cause_state {
  *
  *   bits  0 to 23   GATE_BIT of each reason that is a flag
  *   bits 24 to 31   the AOF's error, an enum err
- *   bits 32 to 47   the counter of GATE_BACKPRESSURE
- *   bits 48 to 63   the counter of GATE_STREAM_PAUSED */
+ *   bits 32 to 43   the counter of GATE_BACKPRESSURE
+ *   bits 44 to 47   the counter of GATE_SEALED
+ *   bits 48 to 59   the counter of GATE_STREAM_PAUSED
+ *   bits 60 to 63   the counter of GATE_FAILOVER */
 struct gate_shared {
     alignas(CACHE_LINE_BYTES) _Atomic uint64_t word;
     atomic_uint reader_levels; /* see gate_set_reader_levels */

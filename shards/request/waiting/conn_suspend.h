@@ -21,6 +21,7 @@
 
 enum suspend_reason {
     SUSPEND_PAUSE,        /* CLIENT PAUSE (client_pause.h) */
+    SUSPEND_FAILOVER,     /* a failover or a shutdown waits for replicas (gate.h) */
     SUSPEND_HOLD,         /* a transaction is about to change the rules of admission (client_pause.h) */
     SUSPEND_WRITE_BUFFER, /* writes are paused on all shards, for example by a full buffer (gate.h) */
     SUSPEND_RECLAIM,      /* eviction is behind (memory_reclaim.h) */

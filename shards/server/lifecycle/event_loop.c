@@ -155,8 +155,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = MIN_OF(task_next_ns(shard), at_ns);
     if (shard->aof)
         at_ns = MIN_OF(aof_next_ns(shard), at_ns);
-    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_SCRIPT) ||
-        conn_move_has_work(shard))
+    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_FAILOVER) ||
+        conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
     at_ns = MIN_OF(replication_next_ns(shard), at_ns);
     return MIN_OF(at_ns - now_ns, EVENT_LOOP_SLEEP_NS_MAX);

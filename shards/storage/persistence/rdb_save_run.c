@@ -3,8 +3,9 @@
  *   snapshot  All shards write their keys (snapshot.h). BGSAVE replies when this step starts.
  *   close     Background I/O writes header and trailer, fsyncs, renames, and fsyncs the directory.
  *
- * The final save at shutdown must include every acknowledged write. It therefore pauses all writes first, and a
- * round trip to every shard ensures that each has seen the pause before the snapshot point. */
+ * The final save at shutdown must include every acknowledged write. It therefore closes GATE_SEALED first, which also
+ * stops the admitted requests that have no place in the serial order yet. A round trip to every shard ensures that each
+ * has seen that before the snapshot point. */
 #include "shards/storage/persistence/rdb_save_run.h"
 
 #include "core/base/mem.h"
