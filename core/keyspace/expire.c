@@ -65,7 +65,7 @@ static void expire_scan_records(struct keyspace *ks, struct expire_scan *v, stru
 
 /* Removes an entry's expired fields within the budget. Returns true if the value became empty. */
 static bool expire_scan_fields(struct keyspace *ks, struct expire_scan *v, struct directory_handle *handle,
-                               uint32_t slot, struct entry *e, uint64_t hash) {
+                               struct subtable_pos pos, struct entry *e, uint64_t hash) {
     if (entry_may_have_records(e)) {
         expire_scan_records(ks, v, e, hash);
         return false;
@@ -87,9 +87,25 @@ static bool expire_scan_fields(struct keyspace *ks, struct expire_scan *v, struc
     if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {
         ks->subexpiring--;
         keyspace__note_change(ks);
-        subtable_replace(&handle->subtable, subtable_pos_of_slot(&handle->subtable, slot), e);
+        subtable_replace(&handle->subtable, pos, e);
     }
     return is_empty;
+}
+
+/* Removes what is due in the entry at `pos`. Returns true if that was the entry itself. */
+static bool expire_scan_due(struct keyspace *ks, struct expire_scan *v, struct directory_handle *handle,
+                            struct subtable_pos pos, struct entry *e, uint64_t hash) {
+    if (v->job->may_remove && !v->job->may_remove(v->job->ctx, e, hash))
+        return false;
+    if (!entry_is_expired(e, v->job->now_ms)) {
+        if (!expire_scan_fields(ks, v, handle, pos, e, hash))
+            return false;
+    } else if (v->job->on_expired) {
+        v->job->on_expired(v->job->ctx, e, hash);
+    }
+    lazyfree_put(ks->lazyfree, keyspace__remove(ks, handle, pos));
+    v->removed++;
+    return true;
 }
 
 /* Removes the entry in `slot` and returns true if it expired; otherwise lowers *earliest_ms to its due time. */
@@ -106,21 +122,10 @@ static bool expire_scan_entry(struct keyspace *ks, struct expire_scan *v, struct
         return false;
     }
     uint64_t hash = keyspace_hash(ks, entry_key(e));
-    if (v->job->may_remove && !v->job->may_remove(v->job->ctx, e, hash)) {
-        lower(earliest_ms, due_ms);
-        return false;
-    }
-    if (!entry_is_expired(e, v->job->now_ms)) {
-        if (!expire_scan_fields(ks, v, handle, slot, e, hash)) {
-            lower(earliest_ms, entry_due_ms(e));
-            return false;
-        }
-    } else if (v->job->on_expired) {
-        v->job->on_expired(v->job->ctx, e, hash);
-    }
-    lazyfree_put(ks->lazyfree, keyspace__remove(ks, handle, subtable_pos_of_slot(&handle->subtable, slot)));
-    v->removed++;
-    return true;
+    if (expire_scan_due(ks, v, handle, subtable_pos_of_slot(&handle->subtable, slot), e, hash))
+        return true;
+    lower(earliest_ms, entry_due_ms(e));
+    return false;
 }
 
 /* Scans one due subtable. Returns false if the budget ran out first. */
@@ -186,6 +191,21 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
         directory_refresh(d);
     expire_schedule__update(ks);
     return v.removed;
+}
+
+/* A removal only makes the times of the next scans early, which I1 allows. */
+bool expire_key(struct keyspace *ks, struct bytes key, uint64_t hash, const struct expire_job *job) {
+    struct directory_handle handle = directory_open(&ks->directory, hash);
+    struct subtable_pos pos = subtable_locate(&handle.subtable, hash, key, NULL);
+    if (!pos.found)
+        return false;
+    struct entry *e = bucket_word_entry(subtable_pos_word(&handle.subtable, pos));
+    if (!entry_is_expired(e, job->now_ms) && !has_expired_fields(e, job->now_ms))
+        return false;
+    struct expire_scan v = {.job = job};
+    if (expire_scan_due(ks, &v, &handle, pos, e, hash))
+        keyspace__compact(ks, &handle, hash);
+    return v.is_over;
 }
 
 bool expire_has_due_times(const struct keyspace *ks) {

@@ -31,6 +31,10 @@ struct expire_job {
  * one stopped. */
 size_t expire_step(struct keyspace *ks, const struct expire_job *job);
 
+/* Like expire_step, for one key, and without waiting for the scan of its subtable. Returns true if the budget has
+ * run out before all that is due was removed. */
+bool expire_key(struct keyspace *ks, struct bytes key, uint64_t hash, const struct expire_job *job);
+
 /* The earliest time at which expire_step may have work; INT64_MAX if nothing has a TTL. */
 int64_t expire_next_ms(const struct keyspace *ks);
 

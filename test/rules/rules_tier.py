@@ -15,6 +15,7 @@ LOCKERS = [
     (r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/execute/txn/txn_pop\.c|shards/server/admin/info_request\.c",
      "they read no value of a named key"),
     (r"shards/execute/txn/incremental\.c|shards/execute/blocking/wait_queue_serve\.c", "the key has just been used, so its value is in RAM"),
+    (r"shards/execute/txn/locked_expiry\.c", "it has no request, and expiry needs no cold value"),
     (r"shards/cluster/migration/migrate_dump\.c", "it has no request, and reads its values ahead"),
 ]
 # The files that may read a cold value without having waited for it, which can block the thread.

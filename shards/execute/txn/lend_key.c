@@ -7,6 +7,7 @@
 #include "core/exec/read_ahead.h"
 #include "core/value/hash.h"
 #include "shards/execute/command/effect_reservation.h"
+#include "shards/execute/txn/locked_expiry.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/storage/flash/tier_fetch.h"
@@ -106,8 +107,10 @@ void lend_key_return(struct shard *shard, const struct request *r, struct lent_k
         key->entry = defrag_adopt(key->entry);
     if (key->entry && may_be_changed)
         hash_adopt(key->entry, databases_hash_names(engine, key->db));
-    if (key->entry)
+    if (key->entry) {
+        locked_expiry_note(shard, key->db, key->entry, key->hash); /* it may leave again before a tick */
         keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry);
+    }
     keyspace_end_loan(engine_find_db(engine, key->db), &key->loan);
     cold_unpin(engine, key->pin);
 }

@@ -37,6 +37,7 @@
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/scripts/script_wait.h"
+#include "shards/execute/txn/locked_expiry.h"
 #include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_global.h"
 #include "shards/execute/txn/txn_lend.h"
@@ -70,7 +71,6 @@
 #include "shards/server/lifecycle/cron.h"
 #include "shards/storage/compression/compression.h"
 #include "shards/storage/flash/tier.h"
-#include "shards/storage/memory/active_expire.h"
 #include "shards/storage/memory/client_eviction.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/memory_limits.h"
@@ -310,7 +310,7 @@ static void event_loop_run_background(struct shard *shard) {
     if (io_now_ns(shard->io) >= shard->next_tick_ns)
         cron_run(shard);
     else if (io_now_ns(shard->io) >= shard->next_removal_ns)
-        active_expire_run(shard);
+        locked_expiry_run(shard);
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
     search_indexing_run(shard);

@@ -57,6 +57,21 @@ Test(expire, small_keyspace_expires_within_milliseconds) {
     keyspace_free(ks);
 }
 
+Test(expire, one_key_is_removed_as_soon_as_it_is_due) {
+    struct keyspace *ks = filled(1000, 1000, 1);
+    struct observer w = {.now_ms = 1001};
+    struct expire_job job = {.now_ms = w.now_ms, .on_expired = on_expired, .ctx = &w};
+    put(ks, 3, 2000);
+    const struct bytes keys[] = {BYTES_LIT("k1"), BYTES_LIT("k2"), BYTES_LIT("k3"), BYTES_LIT("missing")};
+    for (size_t i = 0; i < COUNT_OF(keys); i++)
+        cr_assert_not(expire_key(ks, keys[i], keyspace_hash(ks, keys[i]), &job));
+    cr_assert_eq(w.expired, 1);
+    cr_assert_eq(keyspace_count(ks), 999);
+    cr_assert_null(keyspace_find(ks, keys[0], keyspace_hash(ks, keys[0])));
+    keyspace_check(ks);
+    keyspace_free(ks);
+}
+
 Test(expire, step_does_no_work_when_nothing_is_due) {
     struct keyspace *ks = filled(50000, 1000000, 1000);
     struct observer w = {.limit = 1};
