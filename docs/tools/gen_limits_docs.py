@@ -29,7 +29,7 @@ TEMPLATE = ROOT / "docs/tools/limits.md.in"
 PAGE = ROOT / "docs/reference/LIMITS.md"
 CODE_DIRECTORIES = ("core", "net", "persist", "cluster", "shards")
 
-PLACEHOLDER = re.compile(r"\{(\w+) ([^{}]+)\}")
+PLACEHOLDER = re.compile(r"\{(\w+)\s+([^{}]+)\}")
 NUMBER = re.compile(r"\d+|\b(?:two|twice|three|four|eight|half|third|quarter|eighth|hundred|thousand|million)\b")
 COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
 CONSTANT_NAME = r"\b[A-Z][A-Z0-9_]+\b"
@@ -140,7 +140,10 @@ def wrap(block: str) -> str:
 
 
 def page(template: str, constants: Constants) -> str:
-    if number := NUMBER.search(PLACEHOLDER.sub("", template)):
+    prose = PLACEHOLDER.sub("", template)
+    if malformed := re.search(r"[{}].*", prose):
+        raise TemplateError(f"malformed placeholder at '{malformed[0]}'")
+    if number := NUMBER.search(prose):
         raise TemplateError(f"take the number '{number[0]}' from a constant")
 
     def fill(placeholder: re.Match[str]) -> str:

@@ -27,6 +27,10 @@ def test_numbers_come_from_the_source(render):
     assert render(template) == "4 MiB; a quarter; 1/32; 2,666; 700\n"
 
 
+def test_a_placeholder_may_span_lines(render):
+    assert render("up to {size\nSIZE_MAX_BYTES}") == "up to 4 MiB\n"
+
+
 @pytest.mark.parametrize(
     ("template", "complaint"),
     [
@@ -34,6 +38,7 @@ def test_numbers_come_from_the_source(render):
         ("{n default.gone}", "0 definitions"),
         ("{n DIVISOR}", "2 definitions"),
         ("{n UNUSED}", "does not use"),
+        ("{DEPTH}", "malformed"),
         ("at most 64 keys", "from a constant"),
         ("a quarter of it", "from a constant"),
         ("{n DEPTH * 2}", "from a constant"),
