@@ -231,15 +231,15 @@ def check_copy_without_a_guide():
 
 
 def check_tls():
-    authority, certificate, enable, connect, close_plain_port = code_blocks("TLS.md", "Getting started")
+    authority, certificate, enable, connect, close_plain_port = code_blocks("../SECURITY.md", "TLS")
     assert run(authority + certificate + enable + connect).endswith("PONG\n")
     assert run(close_plain_port) == "OK\nOK\n"
-    (HOME / "client.py").write_text(*code_blocks("TLS.md", "Getting started", "python"))
+    (HOME / "client.py").write_text(*code_blocks("../SECURITY.md", "TLS", "python"))
     assert run("python3 client.py") == "True\n"
     run("openssl verify -x509_strict -CAfile ca.crt tls.crt; openssl x509 -checkend $((364 * 86400)) -in tls.crt; "
         "openssl x509 -checkend $((3649 * 86400)) -in ca.crt")
 
-    run(certificate + code_blocks("TLS.md", "Replacing certificates")[0])
+    run(certificate + code_blocks("../SECURITY.md", "Replacing certificates")[0])
     context = ssl.create_default_context(cafile=HOME / "ca.crt")
     context.load_cert_chain(HOME / "tls.crt", HOME / "tls.key")
     with context.wrap_socket(ssl.create_connection(("localhost", 6380)), server_hostname="localhost") as connection:

@@ -11,7 +11,12 @@
  *   I2  The timeout ends the pause only without min-replicas-to-ack, or if the destination cannot be asked.
  *
  * Without that setting, a replaced primary can still claim the slots, or have a claim that nobody has heard of. So its
- * successor is not asked until it has become a replica. */
+ * successor is not asked until it has become a replica.
+ *
+ * For the same reason, a destination that is cut off during the handoff can get the slots after it has been
+ * replaced. It then stays a primary, and the higher config epoch decides who has its former slots. If it takes them
+ * back, its successor loses the writes that it has accepted, as in Redis 8.8. Otherwise it has only the new slots,
+ * and becomes a replica of its successor once they are imported back. */
 #include "cluster/migration/slot_import.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/replication.h"

@@ -1,4 +1,8 @@
-/* repl_history.c: changes of the replication ID. repl_history.h explains them. */
+/* repl_history.c: changes of the replication ID. repl_history.h explains them.
+ *
+ * After a crash, only two kinds of replica can continue without a full sync: one without the AOF whose dbfilename is
+ * still the snapshot that it has received, and one with the AOF that had unapplied writes and had applied nothing
+ * since its last tick. */
 #include "shards/replication/history/repl_history.h"
 
 #include "core/base/mem.h"
