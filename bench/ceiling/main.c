@@ -195,11 +195,14 @@ static int listen_on(uint16_t port) {
 }
 
 static void pin(int cpu) {
-    cpu_set_t set;
-    CPU_ZERO(&set);
-    CPU_SET((size_t)cpu, &set);
-    if (sched_setaffinity(0, sizeof set, &set) != 0)
+    size_t id = (size_t)cpu, bytes = CPU_ALLOC_SIZE(id + 1);
+    cpu_set_t *set = calloc(1, bytes);
+    if (set == NULL)
+        ring_die("calloc", errno);
+    CPU_SET_S(id, bytes, set);
+    if (sched_setaffinity(0, bytes, set) != 0)
         ring_die("sched_setaffinity", errno);
+    free(set);
 }
 
 static size_t number(const char *text, size_t max) {

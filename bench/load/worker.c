@@ -281,11 +281,14 @@ static void pin(const struct worker *w) {
     const struct options *o = w->options;
     if (o->cpu_count == 0)
         return;
-    cpu_set_t set;
-    CPU_ZERO(&set);
-    CPU_SET((size_t)o->cpus[w->index % o->cpu_count], &set);
-    if (sched_setaffinity(0, sizeof set, &set) != 0)
+    size_t id = (size_t)o->cpus[w->index % o->cpu_count], bytes = CPU_ALLOC_SIZE(id + 1);
+    cpu_set_t *set = calloc(1, bytes);
+    if (set == NULL)
+        ring_die("calloc", errno);
+    CPU_SET_S(id, bytes, set);
+    if (sched_setaffinity(0, bytes, set) != 0)
         ring_die("sched_setaffinity", errno);
+    free(set);
 }
 
 void *worker_main(void *worker) {

@@ -97,8 +97,8 @@ int64_t io__monotonic_ns(void) {
     return io_clock_ns(CLOCK_MONOTONIC);
 }
 
-bool io__process_cpus(cpu_set_t *cpus) {
-    return sched_getaffinity(getpid(), sizeof *cpus, cpus) == 0; /* the main thread is never pinned */
+bool io__process_cpus(struct io_cpu_set *cpus) {
+    return sched_getaffinity(getpid(), sizeof *cpus, cpus->bits) == 0; /* the main thread is never pinned */
 }
 
 int64_t io__real_wall_us(const struct io *io) {

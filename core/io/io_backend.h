@@ -5,8 +5,8 @@
 
 #include "core/base/time_units.h"
 #include "core/io/io.h"
+#include "core/io/io_cpu_set.h"
 
-#include <sched.h>
 
 /* The sending half of a socket that has left its event loop (io_sender.h). */
 struct io_sender {
@@ -133,7 +133,7 @@ void io__set_why(const struct io_options *options, const char *format, ...) ATTR
 int64_t io__monotonic_ns(void);
 
 /* Gets the CPU affinity of the process, regardless of the calling thread's pinning. Returns false on failure. */
-bool io__process_cpus(cpu_set_t *cpus_out);
+bool io__process_cpus(struct io_cpu_set *cpus_out);
 
 /* Like io_stream_send and io_stream_send_now, but below TLS: `data` goes on the wire as it is. */
 void io__queue_send(struct io_stream *stream, struct bytes data);

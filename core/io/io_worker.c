@@ -55,9 +55,10 @@ static void *thread_main(void *arg) {
 /* Undoes pinning inherited from the creator. A seccomp filter may kill on sched_setaffinity, so it is called only
  * when the creator is pinned, which shows that the call is allowed. */
 static void unpin(pthread_t thread) {
-    cpu_set_t own, all;
-    if (sched_getaffinity(0, sizeof own, &own) == 0 && io__process_cpus(&all) && !CPU_EQUAL(&own, &all))
-        (void)pthread_setaffinity_np(thread, sizeof all, &all);
+    struct io_cpu_set own, all;
+    if (sched_getaffinity(0, sizeof own, own.bits) == 0 && io__process_cpus(&all) &&
+        !CPU_EQUAL_S(sizeof own, own.bits, all.bits))
+        (void)pthread_setaffinity_np(thread, sizeof all, all.bits);
 }
 
 static void destroy(struct io_worker *worker) {

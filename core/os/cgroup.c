@@ -49,6 +49,9 @@ static uint64_t read_limit_bytes(const char *directory, bool is_v2) {
         uint64_t bytes = kernel_file_column(directory, names->limits[i], 0);
         limit = bytes ? MIN_OF(limit, bytes) : limit;
     }
+    /* Only v1 tells of the limits of ancestors that a container cannot see. */
+    uint64_t inherited = is_v2 ? 0 : kernel_file_field(directory, "memory.stat", "hierarchical_memory_limit");
+    limit = inherited ? MIN_OF(limit, inherited) : limit;
     return limit > INT64_MAX / 2 ? UINT64_MAX : limit; /* v1 shows the lack of a limit as almost INT64_MAX */
 }
 

@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/io/io_cpu_set.h"
 #include "core/os/cgroup.h"
 #include "core/os/kernel_file.h"
 #include "core/os/syscall_probe.h"
@@ -24,12 +25,12 @@
 #include <sys/resource.h>
 
 static unsigned cpu_affinity(struct topology_cpu *cpus, unsigned max) {
-    cpu_set_t set;
+    struct io_cpu_set set;
     unsigned count = 0;
-    if (sched_getaffinity(0, sizeof set, &set) != 0)
+    if (sched_getaffinity(0, sizeof set, set.bits) != 0)
         return 0;
-    for (size_t cpu = 0; cpu < CPU_SETSIZE && count < max; cpu++)
-        if (CPU_ISSET(cpu, &set))
+    for (size_t cpu = 0; cpu < IO_CPU_SET_CPUS && count < max; cpu++)
+        if (CPU_ISSET_S(cpu, sizeof set, set.bits))
             cpus[count++].id = (int)cpu;
     return count;
 }
@@ -40,13 +41,13 @@ static unsigned cpu_parse_list(const char *text, struct topology_cpu *cpus, unsi
     while (*text) {
         char *end;
         long from = strtol(text, &end, 10);
-        if (end == text || from < 0 || from >= CPU_SETSIZE)
+        if (end == text || from < 0 || from >= IO_CPU_SET_CPUS)
             return 0;
         long to = from;
         if (*end == '-') {
             text = end + 1;
             to = strtol(text, &end, 10);
-            if (end == text || to < from || to >= CPU_SETSIZE)
+            if (end == text || to < from || to >= IO_CPU_SET_CPUS)
                 return 0;
         }
         for (long cpu = from; cpu <= to && count < max; cpu++)
@@ -62,15 +63,15 @@ static unsigned cpu_parse_list(const char *text, struct topology_cpu *cpus, unsi
  * is unknown. The current affinity mask does not tell, since a process may widen it. So this function asks for all
  * CPUs, reads back those that the kernel has allowed, and restores the mask. */
 static int cpu_find_unusable(const struct topology_cpu *cpus, unsigned count) {
-    cpu_set_t before, allowed;
+    struct io_cpu_set before, allowed;
     memset(&allowed, 0xff, sizeof allowed);
-    if (sched_getaffinity(0, sizeof before, &before) != 0 || !syscall_probe_affinity() ||
-        sched_setaffinity(0, sizeof allowed, &allowed) != 0)
+    if (sched_getaffinity(0, sizeof before, before.bits) != 0 || !syscall_probe_affinity() ||
+        sched_setaffinity(0, sizeof allowed, allowed.bits) != 0)
         return -1;
-    (void)sched_getaffinity(0, sizeof allowed, &allowed);
-    (void)sched_setaffinity(0, sizeof before, &before);
+    (void)sched_getaffinity(0, sizeof allowed, allowed.bits);
+    (void)sched_setaffinity(0, sizeof before, before.bits);
     for (unsigned i = 0; i < count; i++)
-        if (!CPU_ISSET((size_t)cpus[i].id, &allowed))
+        if (!CPU_ISSET_S((size_t)cpus[i].id, sizeof allowed, allowed.bits))
             return cpus[i].id;
     return -1;
 }
@@ -101,8 +102,7 @@ static int cpu_compare_position(const void *left, const void *right) {
                                       : cpu_compare_numbers(a->thread, b->thread);
 }
 
-/* Fills in `candidates`, and returns the number of physical cores. It is quadratic, but runs only at start-up and for
- * at most CPU_SETSIZE CPUs. */
+/* Fills in `candidates`, and returns the number of physical cores. It is quadratic, but runs only at start-up. */
 static unsigned cpu_rank(struct cpu_candidate *candidates, const struct topology_cpu *cpus, unsigned count) {
     unsigned cores = 0;
     for (unsigned i = 0; i < count; i++) {
@@ -134,25 +134,45 @@ bool cpu_choose(struct topology_cpu *cpus, unsigned count, unsigned shard_count)
 
 /* ---- the plan ---- */
 
-bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, unsigned shards_max, char *why,
-                   size_t why_size) {
-    struct topology_cpu cpus[CPU_SETSIZE];
-    bool has_list = list && list[0];
-    unsigned count = has_list ? cpu_parse_list(list, cpus, CPU_SETSIZE) : cpu_affinity(cpus, CPU_SETSIZE);
-    if (has_list && count == 0) {
+/* Gives the CPUs of `list`, or without one those of the affinity mask. */
+static struct topology_cpu *cpu_list_new(const char *list, unsigned *count_out) {
+    struct topology_cpu *cpus = mem_alloc(IO_CPU_SET_CPUS * sizeof *cpus);
+    *count_out =
+        list && list[0] ? cpu_parse_list(list, cpus, IO_CPU_SET_CPUS) : cpu_affinity(cpus, IO_CPU_SET_CPUS);
+    return cpus;
+}
+
+unsigned cpu_count_usable(const char *list) {
+    unsigned count, quota = list && list[0] ? 0 : cgroup_cpu_quota("");
+    mem_free(cpu_list_new(list, &count));
+    return MAX_OF(quota != 0 ? MIN_OF(quota, count) : count, 1);
+}
+
+static bool cpu_check_list(const char *list, const struct topology_cpu *cpus, unsigned count, char *why,
+                           size_t why_size) {
+    if (count == 0) {
         snprintf(why, why_size, "cpu-list '%s' is not a list of CPUs such as 0-3,8", list);
         return false;
     }
-    int unusable = has_list ? cpu_find_unusable(cpus, count) : -1;
-    if (unusable >= 0) {
+    int unusable = cpu_find_unusable(cpus, count);
+    if (unusable >= 0)
         snprintf(why, why_size,
                  "cpu-list '%s' names CPU %d, which is absent, offline or outside this process's cpuset; see "
                  "lscpu -e",
                  list, unusable);
+    return unusable < 0;
+}
+
+bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, unsigned shards_max, char *why,
+                   size_t why_size) {
+    unsigned count;
+    struct topology_cpu *cpus = cpu_list_new(list, &count);
+    bool has_list = list && list[0];
+    if (has_list && !cpu_check_list(list, cpus, count, why, why_size)) {
+        mem_free(cpus);
         return false;
     }
-    unsigned quota = has_list ? 0 : cgroup_cpu_quota("");
-    plan->usable = count == 0 ? 1 : quota != 0 ? MIN_OF(quota, count) : count;
+    plan->usable = cpu_count_usable(list);
     plan->shard_count = MIN_OF(wanted ? wanted : plan->usable, shards_max);
     dcheck(plan->shard_count >= 1 && plan->shard_count <= shards_max); /* I1 */
     plan->cpus = mem_alloc(plan->shard_count * sizeof *plan->cpus);
@@ -162,6 +182,7 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
     if (has_list || (plan->usable == count && cpu_choose(cpus, count, plan->shard_count)))
         for (unsigned i = 0; i < plan->shard_count; i++)
             plan->cpus[i] = cpus[i % count];
+    mem_free(cpus);
     return true;
 }
 
@@ -187,18 +208,17 @@ void cpu_plan_free(struct cpu_plan *plan) {
 bool cpu_pin(int cpu) {
     if (cpu < 0)
         return true;
-    cpu_set_t set;
-    CPU_ZERO(&set);
-    CPU_SET((size_t)cpu, &set);
-    return sched_setaffinity(0, sizeof set, &set) == 0;
+    struct io_cpu_set set = {0};
+    CPU_SET_S((size_t)cpu, sizeof set, set.bits);
+    return sched_setaffinity(0, sizeof set, set.bits) == 0;
 }
 
 void cpu_run_on(int cpu, void (*run)(void *ctx), void *ctx) {
-    cpu_set_t before;
-    bool is_pinned = cpu >= 0 && sched_getaffinity(0, sizeof before, &before) == 0 && cpu_pin(cpu);
+    struct io_cpu_set before;
+    bool is_pinned = cpu >= 0 && sched_getaffinity(0, sizeof before, before.bits) == 0 && cpu_pin(cpu);
     run(ctx);
     if (is_pinned)
-        (void)sched_setaffinity(0, sizeof before, &before);
+        (void)sched_setaffinity(0, sizeof before, before.bits);
 }
 
 struct cpu_times cpu_thread_times(void) {

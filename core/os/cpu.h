@@ -12,6 +12,9 @@ struct cpu_plan {
     unsigned usable;           /* CPUs available to the process, limited by the quota */
 };
 
+/* Returns what cpu_plan.usable would be with this `list`. */
+unsigned cpu_count_usable(const char *list);
+
 /* Plans `wanted` shards (0: one per usable CPU). With a `list` ("0-3,8"; may be NULL), shards are pinned to its CPUs
  * round-robin; otherwise as cpu_choose says, unless there is a quota. Returns false, with the reason in `why`, if
  * the list is invalid or names a CPU that the process cannot use. Call before other threads exist (syscall_probe.h). */

@@ -95,12 +95,10 @@ void process_release_parent(int parent_fd) {
 enum { PROCESS_NODE_FILES_MAX = 4096, PROCESS_NODE_FILES_DIVISOR = 16 };
 
 /* File descriptors reserved for other uses than clients: as many as in Redis, plus some per shard. */
-static rlim_t process_spare_files(const struct config *config) {
-    long shards =
-        config_basalt(config)->shards ? config_basalt(config)->shards : sysconf(_SC_NPROCESSORS_ONLN);
+static rlim_t process_spare_files(const struct config *config, unsigned shard_count) {
     rlim_t shard_files =
         PROCESS_SHARD_FILES + (config_basalt(config)->shard_ports ? config_network(config)->bind.count : 0);
-    return MAX_OF(PROCESS_FIXED_FILES + shard_files * (rlim_t)shards, (rlim_t)PROCESS_SPARE_FILES_MIN) +
+    return MAX_OF(PROCESS_FIXED_FILES + shard_files * shard_count, (rlim_t)PROCESS_SPARE_FILES_MIN) +
            (config_monitoring(config)->metrics_port ? PROCESS_METRICS_FILES : 0);
 }
 
@@ -130,14 +128,15 @@ static rlim_t process_raise_with_headroom(rlim_t needed) {
     return now >= needed ? now : process_try_raise(needed, limit);
 }
 
-int64_t process_make_room_for_clients(const struct config *config) {
-    rlim_t spare = process_spare_files(config), clients = (rlim_t)config_network(config)->maxclients;
+int64_t process_make_room_for_clients(const struct config *config, unsigned shard_count) {
+    rlim_t spare = process_spare_files(config, shard_count),
+           clients = (rlim_t)config_network(config)->maxclients;
     rlim_t now = process_raise_with_headroom(clients + spare);
     return now > spare ? (int64_t)MIN_OF(now - spare, clients) : 0;
 }
 
-bool process_raise_fd_limit(struct config *config, struct buf *notes) {
-    rlim_t spare = process_spare_files(config);
+bool process_raise_fd_limit(struct config *config, unsigned shard_count, struct buf *notes) {
+    rlim_t spare = process_spare_files(config, shard_count);
     rlim_t wanted = (rlim_t)config_network(config)->maxclients + spare;
     rlim_t now = process_raise_with_headroom(wanted);
     if (now >= wanted)
@@ -158,14 +157,14 @@ bool process_raise_fd_limit(struct config *config, struct buf *notes) {
     return true;
 }
 
-bool process_has_room_for_node(const struct config *config, unsigned conn_count) {
+bool process_has_room_for_node(const struct config *config, unsigned shard_count, unsigned conn_count) {
     rlim_t clients_max = (rlim_t)config_network(config)->maxclients;
     struct rlimit limit;
     if (conn_count < clients_max)
         return true;
     if (conn_count >= clients_max + PROCESS_NODE_FILES_MAX || getrlimit(RLIMIT_NOFILE, &limit) != 0)
         return false;
-    rlim_t spare = process_spare_files(config), needed = conn_count + spare + 1;
+    rlim_t spare = process_spare_files(config, shard_count), needed = conn_count + spare + 1;
     return limit.rlim_cur >= needed ||
            process_try_raise(clients_max + PROCESS_NODE_FILES_MAX + spare, limit) >= needed;
 }

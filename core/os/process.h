@@ -19,15 +19,15 @@ struct process_title {
 
 /* Raises RLIMIT_NOFILE to fit maxclients and the server's own descriptors, with ample headroom if the hard limit has
  * it. Returns how many clients fit, at most maxclients. */
-int64_t process_make_room_for_clients(const struct config *config);
+int64_t process_make_room_for_clients(const struct config *config, unsigned shard_count);
 
 /* Raises RLIMIT_NOFILE likewise, at a start. If that fails, lowers maxclients and appends a log line to
  * `notes`. Returns false if not even one client fits. */
-bool process_raise_fd_limit(struct config *config, struct buf *notes);
+bool process_raise_fd_limit(struct config *config, unsigned shard_count, struct buf *notes);
 
 /* True if a cluster node that has `conn_count` connections may open or accept one more for another node. Beyond
  * maxclients that takes a bounded *reserve*, for which RLIMIT_NOFILE is raised as far as it is allowed. Any thread. */
-bool process_has_room_for_node(const struct config *config, unsigned conn_count);
+bool process_has_room_for_node(const struct config *config, unsigned shard_count, unsigned conn_count);
 
 /* Forks into the background; the parent exits. Redirects standard error to `log_path`, unless NULL, so that fatal
  * messages such as out-of-memory are kept. Returns false and sets errno on failure.

@@ -35,6 +35,15 @@ static unsigned sizing_default_count_max(uint64_t maxmemory, uint64_t cgroup_byt
     return (unsigned)CLAMP(count, 1, SHARDS_MAX);
 }
 
+unsigned shard_sizing_count(const struct config *config) {
+    struct cgroup_mounts cgroups;
+    if (config_basalt(config)->shards != 0)
+        return (unsigned)config_basalt(config)->shards;
+    cgroup_find_memory(&cgroups, "");
+    return MIN_OF(cpu_count_usable(config_basalt(config)->cpu_list),
+                  sizing_default_count_max(config_memory(config)->maxmemory, cgroup_limit_bytes(&cgroups)));
+}
+
 bool shard_sizing_plan(struct cpu_plan *plan, const struct config *config, char *why, size_t why_size) {
     struct cgroup_mounts cgroups;
     cgroup_find_memory(&cgroups, "");
@@ -50,8 +59,8 @@ bool shard_sizing_plan(struct cpu_plan *plan, const struct config *config, char 
                  wanted, empty_bytes >> 20, cgroup_bytes >> 20, count_max);
         return false;
     }
-    return cpu_plan_make(plan, wanted, config_basalt(config)->cpu_list, wanted != 0 ? SHARDS_MAX : count_max,
-                         why, why_size);
+    return cpu_plan_make(plan, wanted, config_basalt(config)->cpu_list, shard_sizing_count(config), why,
+                         why_size);
 }
 
 void shard_sizing_explain(const struct cpu_plan *plan, const struct config *config, uint64_t cgroup_bytes,

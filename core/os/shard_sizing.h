@@ -8,6 +8,9 @@ struct buf;
 struct config;
 struct cpu_plan;
 
+/* The number of shards that shard_sizing_plan chooses. */
+unsigned shard_sizing_count(const struct config *config);
+
 /* Like cpu_plan_make, with the directives of `config`. Without `shards`, the count also respects maxmemory and the
  * cgroup's memory limit. Also fails if the cgroup could not even hold the empty shards. */
 bool shard_sizing_plan(struct cpu_plan *plan, const struct config *config, char *why, size_t why_size);

@@ -8,6 +8,7 @@
 #include "core/io/io_system.h"
 #include "core/os/address_space.h"
 #include "core/os/process.h"
+#include "core/os/shard_sizing.h"
 #include "core/os/syscall_probe.h"
 #include "net/tls_context.h"
 #include "shards/cluster/gossip/gossip_host.h"
@@ -193,7 +194,7 @@ static int main_run(struct config *config, int argc, char **argv) {
     }
     if (!main_enter_dir(config) || !server_rename_commands(config, &names))
         goto out;
-    if (!process_raise_fd_limit(config, &notes)) {
+    if (!process_raise_fd_limit(config, shard_sizing_count(config), &notes)) {
         fprintf(stderr, "The open file limit is too low to accept clients: increase 'ulimit -n'.\n");
         goto out;
     }

@@ -259,7 +259,8 @@ static struct node_socket *open_socket(struct shard *shard, struct node_peer *pe
 static bool can_get_socket(const struct shard *shard, const struct node_peer *peer,
                            const struct node_call *call) {
     return peer->conns.idle_count != 0 || call->ignores_maxclients ||
-           process_has_room_for_node(shard->engine.config, atomic_load(&shard->server->conn_count));
+           process_has_room_for_node(shard->engine.config, shard->server->shard_count,
+                                     atomic_load(&shard->server->conn_count));
 }
 
 static void send_call(struct shard *shard, struct node_peer *peer, struct node_call *call) {

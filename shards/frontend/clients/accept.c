@@ -249,7 +249,7 @@ static bool accept_admit(struct server *server, struct accepted_socket *socket) 
     }
     socket->admission = CONN_ADMISSION_OVER_LIMIT;
     if (shard->slots != NULL && slots_view(shard)->node_count > 1 &&
-        process_has_room_for_node(server->config, count)) {
+        process_has_room_for_node(server->config, server->shard_count, count)) {
         atomic_fetch_add(&server->loads->reserve_conns, 1);
         return true;
     }

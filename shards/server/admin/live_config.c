@@ -61,8 +61,7 @@ static bool apply_visiting(struct server *server, const struct config *config, s
 
 /* Raises RLIMIT_NOFILE if necessary. */
 static bool apply_maxclients(struct server *server, const struct config *config, struct buf *error_out) {
-    (void)server;
-    int64_t fitting = process_make_room_for_clients(config);
+    int64_t fitting = process_make_room_for_clients(config, server->shard_count);
     if (fitting == config_network(config)->maxclients)
         return true;
     buf_printf(

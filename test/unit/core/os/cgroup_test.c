@@ -116,6 +116,13 @@ static const struct memory_layout {
       {"v1/a/memory.usage_in_bytes", "600"},
       {"v1/a/memory.stat", "inactive_file 1\ntotal_inactive_file 7\n"},
       {"v1/memory.limit_in_bytes", "9223372036854771712"}}},
+    {"v1 with a hidden parent",
+     400,
+     V1_MEMORY,
+     {{"v1/a/memory.limit_in_bytes", "9223372036854771712"},
+      {"v1/a/memory.usage_in_bytes", "600"},
+      {"v1/a/memory.stat", "hierarchical_memory_limit 1000\n"},
+      {"v1/memory.stat", "hierarchical_memory_limit 9223372036854771712\n"}}},
 };
 
 Test(cgroup, free_memory_is_the_least_that_the_host_and_the_cgroups_leave) {
