@@ -192,6 +192,22 @@ static void check_flash_save(const struct setup *setup, struct buf *text) {
                    seconds, num_plural((uint64_t)seconds));
 }
 
+static bool is_renamed(const struct config *config, const char *command) {
+    for (size_t i = 0; i < config->rename_count; i++)
+        if (bytes_is_word(bytes_cstr(config->renames[i].from), command))
+            return true;
+    return false;
+}
+
+static void check_flush_names(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if ((is_renamed(config, "flushall") || is_renamed(config, "flushdb")) && !is_renamed(config, "rm"))
+        BUF_PUT_LIT(
+            text,
+            "FLUSHALL or FLUSHDB is renamed or disabled, but RM is not, and it can delete all keys too. "
+            "Add rename-command RM \"\".");
+}
+
 static const struct warning {
     void (*check)(const struct setup *setup, struct buf *text);
     unsigned reads[4]; /* the directives that the check reads, and then CONFIG_COUNT */
@@ -210,6 +226,7 @@ static const struct warning {
     {check_events, {CONFIG_notify_keyspace_events, CONFIG_COUNT}},
     {check_flash_memory, {CONFIG_maxmemory, CONFIG_flash_size, CONFIG_COUNT}},
     {check_flash_save, {CONFIG_save, CONFIG_flash_dir, CONFIG_COUNT}},
+    {check_flush_names, {CONFIG_COUNT}},
 };
 
 static bool reads_any(const struct warning *warning, const struct config_ids *ids) {

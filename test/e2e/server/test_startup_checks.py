@@ -238,3 +238,9 @@ def test_settings_that_cannot_be_meant_are_reported(new_server):
         text = "".join(f"{name} {value}\n" for name, value in settings.items())
         check = subprocess.run([running.command()[0], "--check-config", "-"], input=text, cwd=running.data_dir, capture_output=True, text=True)
         assert check.returncode == 0 and re.search(f"^warning: .*{warning}", check.stdout, re.MULTILINE)
+
+
+@pytest.mark.parametrize("renames, is_warned", [(["FLUSHALL"], True), (["flushdb"], True), (["FLUSHALL", "rm"], False), (["KEYS"], False)])
+def test_hiding_a_flush_but_not_rm_is_reported(new_server, tmp_path, renames, is_warned):
+    (path := tmp_path / "a.conf").write_text("".join(f'rename-command {name} ""\n' for name in renames))
+    assert ("but RM is not" in new_server(config_file=path).log()) == is_warned
