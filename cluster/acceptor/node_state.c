@@ -29,6 +29,8 @@ void node_state_encode(const struct node_state *s, struct buf *slot) {
     acceptor_record_put(&s->acceptor.record, &text);
     pack_put_text(slot, buf_bytes(&text));
     pack_put_u64(slot, crc64_feed(0, slot->ptr + start, slot->len - start));
+    pack_put_u64(slot, s->file_inode);
+    pack_put_u64(slot, s->aof_inode);
     must(slot->len - start <= NODE_STATE_SLOT_BYTES);
     buf_deinit(&text);
 }
@@ -57,6 +59,10 @@ static bool decode_slot(struct bytes file, size_t index, struct node_state *s) {
         id.len > NODE_STATE_ID_CHARS)
         return false;
     memcpy(s->stop.id, id.ptr, id.len);
+    /* The inodes follow the checksum, where version 0.3.0 has zeros and does not look. They matter only once birth
+     * times are hidden, and damage to them then makes the file count as a copy. */
+    s->file_inode = pack_take_u64(&r);
+    s->aof_inode = pack_take_u64(&r);
     return acceptor_address_parse(primary, &s->role.primary) &&
            acceptor_record_parse(record, &s->acceptor.record);
 }
@@ -135,7 +141,30 @@ bool node_state_decode(struct bytes file, uint64_t boot_id, struct node_state *s
     slot.acceptor.record.promised = MAX_OF(slot.acceptor.record.promised, record->promised);
     *record = slot.acceptor.record;
     state_out->aof = slot.aof;
+    state_out->aof_inode = slot.aof_inode;
     return true;
+}
+
+bool node_state_is_newer(struct bytes file) {
+    enum { VERSION_AT = sizeof NODE_STATE_MAGIC - 2 };
+    struct node_state state;
+    for (size_t at = 0; at + VERSION_AT < file.len; at += NODE_STATE_SLOT_BYTES)
+        if (memcmp(file.ptr + at, NODE_STATE_MAGIC, VERSION_AT) == 0 &&
+            file.ptr[at + VERSION_AT] > NODE_STATE_MAGIC[VERSION_AT])
+            return !node_state_decode(file, 0, &state); /* or else one slot is damaged */
+    return false;
+}
+
+/* The first line of that file is a record without the group, which later versions add after a comma. */
+bool node_state_is_of_0_1(struct bytes file) {
+    struct acceptor_record record;
+    struct buf text = {0};
+    buf_put_bytes(&text, bytes_take_field(&file, '\n'));
+    BUF_PUT_LIT(&text, ",1");
+    bool is_of_0_1 =
+        memchr(text.ptr, ',', text.len - 2) == NULL && acceptor_record_parse(buf_bytes(&text), &record);
+    buf_deinit(&text);
+    return is_of_0_1;
 }
 
 /* ---- the judgement ---- */

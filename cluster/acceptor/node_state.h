@@ -51,6 +51,8 @@ struct node_state {
     enum node_evidence evidence;
     struct node_aof_ends aof;
     struct node_position stop; /* of the data that a clean stop has saved */
+    /* These complete file_id and aof.id to a struct io_fs_identity. They are 0 in a file of version 0.3.0. */
+    uint64_t file_inode, aof_inode;
 };
 
 /* Appends one slot, without the padding that follows it in the file. */
@@ -59,6 +61,12 @@ void node_state_encode(const struct node_state *state, struct buf *slot);
 /* Reads the latest record from a whole file, which may be one of version 0.2. The mirror counts only if it was written
  * during the boot `boot_id`. Failure writes all zeros. */
 bool node_state_decode(struct bytes file, uint64_t boot_id, struct node_state *state_out) ATTR_MUST_USE;
+
+/* True if a later version has written this whole file, in a format that node_state_decode does not know. */
+bool node_state_is_newer(struct bytes file);
+
+/* True if version 0.1 has written it. Its groups had no identity, so no later version can continue one. */
+bool node_state_is_of_0_1(struct bytes file);
 
 /* What a start has loaded. */
 struct node_data {

@@ -141,8 +141,7 @@ enum err atomic_file_sync(struct atomic_file *file) {
 enum err atomic_file_sync_parent(struct io_fs *fs, const char *path) {
     char dir[PATH_MAX];
     put_directory_of(path, dir);
-    enum err e = io_fs_sync_dir(fs, dir);
-    return e == ERR_INVALID ? ERR_OK : e; /* EINVAL: this file system cannot sync directories */
+    return io_fs_sync_dir(fs, dir);
 }
 
 enum err atomic_file_commit(struct atomic_file *file) {

@@ -300,12 +300,23 @@ void io_fs_at_free(struct io_fs *fs) {
     mem_free(fs);
 }
 
-uint64_t io_fs_identify(const struct io_fs *fs, int fd) {
+struct io_fs_identity io_fs_identify(const struct io_fs *fs, int fd) {
+    struct stat status;
     struct statx st;
-    if (!io_fs__is_real(fs) || statx(fd, "", AT_EMPTY_PATH, STATX_BTIME | STATX_INO, &st) != 0)
-        return 0;
-    bool has_birth = (st.stx_mask & STATX_BTIME) && st.stx_btime.tv_sec > 0;
-    return has_birth ? (uint64_t)st.stx_btime.tv_sec << 30 | st.stx_btime.tv_nsec : st.stx_ino;
+    if (!io_fs__is_real(fs) || fstat(fd, &status) != 0)
+        return (struct io_fs_identity){0};
+    if (statx(fd, "", AT_EMPTY_PATH, STATX_BTIME, &st) != 0 || !(st.stx_mask & STATX_BTIME) ||
+        st.stx_btime.tv_sec <= 0)
+        return (struct io_fs_identity){status.st_ino, status.st_ino};
+    return (struct io_fs_identity){(uint64_t)st.stx_btime.tv_sec << 30 | st.stx_btime.tv_nsec, status.st_ino};
+}
+
+bool io_fs_is_same_file(struct io_fs_identity stored, struct io_fs_identity found) {
+    if (stored.id == 0 || stored.id == found.id)
+        return true;
+    if (found.id == found.inode) /* any birth time is hidden now */
+        return stored.inode == found.inode;
+    return stored.id == found.inode; /* it was hidden then */
 }
 
 bool io_fs__is_real(const struct io_fs *fs) {
@@ -396,7 +407,8 @@ enum err io_fs_mkdir_with_mode(struct io_fs *fs, const char *path, mode_t mode) 
 }
 
 enum err io_fs_sync_dir(struct io_fs *fs, const char *path) {
-    return fs->ops->sync_dir(fs, path);
+    enum err e = fs->ops->sync_dir(fs, path);
+    return e == ERR_INVALID ? ERR_OK : e; /* EINVAL: this file system cannot sync directories */
 }
 
 enum err io_fs_list(struct io_fs *fs, const char *path, void (*each)(void *ctx, const char *name),
@@ -460,6 +472,11 @@ enum err io_fs_check_name(struct io_fs *fs, const char *path, int fd) {
 }
 
 /* ---- only on the kernel's file system ---- */
+
+bool io_fs_is_byte_locked(struct io_fs *fs, int dir_fd, uint64_t offset) {
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = (off_t)offset, .l_len = 1};
+    return io_fs__is_real(fs) && fcntl(dir_fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+}
 
 enum err io_fs_lchown(struct io_fs *fs, const char *path, uid_t user, gid_t group) {
     if (!io_fs__is_real(fs))

@@ -56,6 +56,7 @@ enum err io_fs_unlink(struct io_fs *fs, const char *path) ATTR_MUST_USE;
 enum err io_fs_mkdir(struct io_fs *fs, const char *path) ATTR_MUST_USE; /* ERR_EXISTS if it exists */
 /* Like io_fs_mkdir, which uses the mode 0755. */
 enum err io_fs_mkdir_with_mode(struct io_fs *fs, const char *path, mode_t mode) ATTR_MUST_USE;
+/* Succeeds on a file system that cannot sync directories. */
 enum err io_fs_sync_dir(struct io_fs *fs, const char *path) ATTR_MUST_USE;
 /* Calls `each` with the name of every entry of the directory but "." and "..". */
 enum err io_fs_list(struct io_fs *fs, const char *path, void (*each)(void *ctx, const char *name),
@@ -89,9 +90,18 @@ enum err io_fs_realpath(struct io_fs *fs, const char *path, char *path_out) ATTR
 
 /* ---- what only the kernel's file system has; elsewhere these give ERR_UNSUPPORTED, false or 0, or do nothing ---- */
 
-/* Identifies a file by its birth time, because inode numbers are reused at once. Uses the inode number if the file
- * system records no birth time. Returns 0 if neither is known. */
-uint64_t io_fs_identify(const struct io_fs *fs, int fd);
+/* Tells a file from its copies. All zeros: unknown. */
+struct io_fs_identity {
+    uint64_t id; /* the birth time, because inode numbers are reused at once; without one, the inode number */
+    uint64_t inode; /* 0 in what versions up to 0.3.0 have stored */
+};
+
+struct io_fs_identity io_fs_identify(const struct io_fs *fs, int fd);
+/* False if `found` is known to be another file than the one whose identity was stored. Another kernel, mount or system
+ * call filter may show or hide the birth time of the same file, so birth times count only if both have one. */
+bool io_fs_is_same_file(struct io_fs_identity stored, struct io_fs_identity found);
+/* True if another descriptor has that byte of io_fs_lock_byte. Takes no lock. */
+bool io_fs_is_byte_locked(struct io_fs *fs, int dir_fd, uint64_t offset);
 enum err io_fs_lchown(struct io_fs *fs, const char *path, uid_t user, gid_t group) ATTR_MUST_USE;
 enum err io_fs_chmod(struct io_fs *fs, const char *path, mode_t mode) ATTR_MUST_USE;
 /* Durably sets the times of the last access and modification to those in `status`. Ignores errors. */

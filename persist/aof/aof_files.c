@@ -24,6 +24,7 @@
 struct files_search {
     const struct manifest_location *location;
     char found[256]; /* a file that may hold data, or "" */
+    bool may_delete;
 };
 
 static bool files_is_empty_segment(const struct manifest_location *location, const char *path) {
@@ -61,17 +62,25 @@ static void files_on_name(void *ctx, const char *name) {
     bool is_temporary =
         strcmp(name + prefix, ".manifest.tmp") == 0 || (base && !base[strlen(BASE_TEMPORARY)]) || is_unlisted;
     if (is_temporary || (is_segment && files_is_empty_segment(location, path))) {
-        if (io_fs_unlink(location->fs, path) == ERR_OK)
+        if (!search->may_delete || io_fs_unlink(location->fs, path) == ERR_OK)
             return;
     }
     snprintf(search->found, sizeof search->found, "%s", name);
 }
 
-/* Locks one byte of the directory, chosen by the AOF's name, so that AOFs with other names can share the directory.
+/* The locked byte of the directory is chosen by the AOF's name, so that AOFs with other names can share the directory.
  * Only the part of the name before the first dot counts, because the files of "a.aof.2" look like files of "a.aof". */
-static enum err files_lock_name(const struct manifest_location *location, int dir_fd) {
-    return io_fs_lock_byte(location->fs, dir_fd,
-                           crc64_feed(0, location->name, strcspn(location->name, ".")) >> 2);
+static uint64_t files_lock_offset(const struct manifest_location *location) {
+    return crc64_feed(0, location->name, strcspn(location->name, ".")) >> 2;
+}
+
+bool aof_files_is_locked(const struct manifest_location *location) {
+    int fd;
+    if (io_fs_open(location->fs, location->dir, O_RDONLY | O_DIRECTORY, 0, &fd) != ERR_OK)
+        return false;
+    bool is_locked = io_fs_is_byte_locked(location->fs, fd, files_lock_offset(location));
+    io_fs_close(location->fs, fd);
+    return is_locked;
 }
 
 enum err aof_files_lock(const struct manifest_location *location, int *lock_out, char *why, size_t why_size) {
@@ -92,7 +101,7 @@ enum err aof_files_lock_existing(const struct manifest_location *location, int *
                                  size_t why_size) {
     enum err e = io_fs_open(location->fs, location->dir, O_RDONLY | O_DIRECTORY, 0, lock_out);
     if (e == ERR_OK)
-        e = files_lock_name(location, *lock_out);
+        e = io_fs_lock_byte(location->fs, *lock_out, files_lock_offset(location));
     if (e == ERR_OK)
         return ERR_OK;
     if (*lock_out >= 0)
@@ -106,8 +115,9 @@ enum err aof_files_lock_existing(const struct manifest_location *location, int *
     return e;
 }
 
-enum err aof_files_check(const struct manifest_location *location, char *why, size_t why_size) {
-    struct files_search search = {location, ""};
+enum err aof_files_check(const struct manifest_location *location, bool may_delete, char *why,
+                         size_t why_size) {
+    struct files_search search = {location, "", may_delete};
     enum err e = io_fs_list(location->fs, location->dir, files_on_name, &search);
     if (e != ERR_OK) {
         snprintf(why, why_size, "cannot read the directory: %s", err_explain(e));

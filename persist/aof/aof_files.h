@@ -15,9 +15,13 @@ enum err aof_files_lock(const struct manifest_location *location, int *lock_out,
 enum err aof_files_lock_existing(const struct manifest_location *location, int *lock_out, char *why,
                                  size_t why_size) ATTR_MUST_USE;
 
-/* Checks that a new AOF can be created in a directory without a manifest, and removes the leftovers of an
- * interrupted attempt. Returns ERR_EXISTS if a file may hold data; `why` names the file and the remedy. */
-enum err aof_files_check(const struct manifest_location *location, char *why, size_t why_size) ATTR_MUST_USE;
+/* True if a server has the lock. Takes none. */
+bool aof_files_is_locked(const struct manifest_location *location);
+
+/* Checks that a new AOF can be created in a directory without a manifest. With `may_delete`, it removes the leftovers
+ * of an interrupted attempt. Returns ERR_EXISTS if a file may hold data; `why` names the file and the remedy. */
+enum err aof_files_check(const struct manifest_location *location, bool may_delete, char *why,
+                         size_t why_size) ATTR_MUST_USE;
 
 /* Writes the final and the temporary path of a base file (MANIFEST_PATH_MAX bytes each). aof_files_publish_base
  * renames the file once the manifest lists it. It is idempotent, so recovery can complete an interrupted rename. */

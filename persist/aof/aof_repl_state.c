@@ -10,7 +10,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 
-static void make_path(const struct manifest_location *location, char *path_out) {
+void aof_repl_state_path(const struct manifest_location *location, char *path_out) {
     snprintf(path_out, MANIFEST_PATH_MAX, "%s/.%s.replication", location->dir, location->name);
 }
 
@@ -38,7 +38,7 @@ enum err aof_repl_state_write(const struct manifest_location *location, struct b
     char path[MANIFEST_PATH_MAX];
     uint64_t crc;
     int fd;
-    make_path(location, path);
+    aof_repl_state_path(location, path);
     enum err e = checksum(location, state, &crc);
     if (e != ERR_OK ||
         (e = io_fs_open(location->fs, path, O_WRONLY | O_CREAT | O_TRUNC, 0644, &fd)) != ERR_OK)
@@ -54,7 +54,7 @@ enum err aof_repl_state_write(const struct manifest_location *location, struct b
 
 enum err aof_repl_state_remove(const struct manifest_location *location) {
     char path[MANIFEST_PATH_MAX];
-    make_path(location, path);
+    aof_repl_state_path(location, path);
     enum err e = io_fs_unlink(location->fs, path);
     if (e == ERR_NOTFOUND)
         return ERR_OK;
@@ -67,12 +67,25 @@ static bool is_valid_state(const struct manifest_location *location, struct byte
     return checksum(location, state, &crc) == ERR_OK && crc == stored;
 }
 
+bool aof_repl_state_peek(const struct manifest_location *location, uint32_t *head_out) {
+    char path[MANIFEST_PATH_MAX];
+    size_t got = 0;
+    int fd;
+    *head_out = 0;
+    aof_repl_state_path(location, path);
+    if (io_fs_open(location->fs, path, O_RDONLY, 0, &fd) != ERR_OK)
+        return false;
+    enum err e = io_fs_read(location->fs, fd, head_out, sizeof *head_out, 0, &got);
+    io_fs_close(location->fs, fd);
+    return e == ERR_OK && got == sizeof *head_out;
+}
+
 void aof_repl_state_read(const struct manifest_location *location, struct buf *state_out) {
     char path[MANIFEST_PATH_MAX];
     uint64_t size = 0;
     size_t got = 0;
     int fd;
-    make_path(location, path);
+    aof_repl_state_path(location, path);
     if (io_fs_open(location->fs, path, O_RDONLY, 0, &fd) != ERR_OK)
         return;
     bool is_read = io_fs_size(location->fs, fd, &size) == ERR_OK && size > sizeof(uint64_t) &&

@@ -8,6 +8,12 @@
 
 #include "persist/aof/manifest.h"
 
+/* Writes the file's path to MANIFEST_PATH_MAX bytes. */
+void aof_repl_state_path(const struct manifest_location *location, char *path_out);
+
+/* Reads only the first bytes of the state, unverified. Returns false if there are none. Needs no lock. */
+bool aof_repl_state_peek(const struct manifest_location *location, uint32_t *head_out);
+
 /* Stores `state` durably. Call it after the segments have been closed. */
 enum err aof_repl_state_write(const struct manifest_location *location, struct bytes state) ATTR_MUST_USE;
 

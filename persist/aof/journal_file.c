@@ -15,6 +15,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/version.h"
 #include "persist/aof/tail_table.h"
 
 #include <endian.h>
@@ -25,7 +26,7 @@
 
 /* The header ends with the state and CR LF. */
 enum { JOURNAL_STATE_OFFSET = JOURNAL_FILE_HEADER_BYTES - 3 };
-enum journal_state { JOURNAL_FOREIGN = 0, JOURNAL_ACTIVE = 'A', JOURNAL_DONE = 'D' };
+enum journal_state { JOURNAL_FOREIGN = 0, JOURNAL_NEWER, JOURNAL_ACTIVE = 'A', JOURNAL_DONE = 'D' };
 
 /* Little-endian. The record's bytes follow. */
 struct journal_record {
@@ -121,6 +122,8 @@ static enum err journal_read_state(struct io_fs *fs, int fd, uint64_t id, enum j
     bool is_valid = memcmp(found, expected, JOURNAL_STATE_OFFSET) == 0 &&
                     (state == JOURNAL_ACTIVE || state == JOURNAL_DONE);
     *state_out = is_valid ? (enum journal_state)state : JOURNAL_FOREIGN;
+    if (segment_is_newer_header(bytes_of(found, sizeof found), "#BASALT-JOURNAL"))
+        *state_out = JOURNAL_NEWER;
     return e;
 }
 
@@ -133,7 +136,7 @@ enum err journal_file_check(struct io_fs *fs, int fd, const struct manifest_gene
     if (e != ERR_OK || state == JOURNAL_DONE)
         return e;
     e = io_fs_size(fs, fd, &bytes);
-    return e == ERR_OK && (state == JOURNAL_FOREIGN || bytes < g->journal.bytes) ? ERR_CORRUPT : e;
+    return e == ERR_OK && (state != JOURNAL_ACTIVE || bytes < g->journal.bytes) ? ERR_CORRUPT : e;
 }
 
 /* ---- reading ---- */
@@ -171,6 +174,8 @@ enum err journal_file_read(const struct manifest_location *location, const struc
         enum journal_state state;
         finding = "is empty, damaged or not the one that the manifest lists";
         e = journal_read_state(location->fs, fd, g->journal.id, &state);
+        if (e == ERR_OK && state == JOURNAL_NEWER)
+            e = ERR_UNSUPPORTED;
         if (e == ERR_OK && state != JOURNAL_DONE)
             e = state == JOURNAL_ACTIVE ? journal_read_blocks(location, g, fd, *patches_out, &finding)
                                         : ERR_CORRUPT;
@@ -188,6 +193,8 @@ enum err journal_file_read(const struct manifest_location *location, const struc
                  "the commit journal is older than the other files. That is normal in a copy of a running "
                  "server's "
                  "files; in a copy made after a power loss, acknowledged writes may be missing");
+    else if (e == ERR_UNSUPPORTED)
+        snprintf(why, why_size, NEWER_FILE_REFUSAL);
     else if (e != ERR_OK)
         snprintf(why, why_size, "the commit journal cannot be read: %s", err_explain(e));
     return e;

@@ -19,6 +19,8 @@
 #include "persist/aof/manifest.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/config/version.h"
 #include "core/io/atomic_file.h"
 
 #define XXH_INLINE_ALL
@@ -273,8 +275,22 @@ static bool manifest_is_redis_line(struct bytes line) {
     return type && type + 6 < line.ptr + line.len && strchr("bhi", type[6]) != NULL;
 }
 
-static bool manifest_refuse_line(struct bytes line, unsigned number, char *why, size_t why_size) {
-    if (manifest_is_redis_line(line))
+/* True if the last line of `text` is the checksum of the others. */
+static bool manifest_is_intact(struct bytes text) {
+    struct buf sum = {0};
+    buf_put(&sum, text.ptr, text.len - MIN_OF(text.len, sizeof "check 0123456789abcdef"));
+    manifest_put_check(&sum);
+    bool is_intact = bytes_equal(buf_bytes(&sum), text);
+    buf_deinit(&sum);
+    return is_intact;
+}
+
+static bool manifest_refuse_line(struct bytes text, struct bytes line, unsigned number, char *why,
+                                 size_t why_size) {
+    if (manifest_is_intact(text))
+        snprintf(why, why_size, NEWER_FILE_REFUSAL ". The unknown line is line %u: %.*s", number,
+                 (int)line.len, line.ptr);
+    else if (manifest_is_redis_line(line))
         snprintf(why, why_size,
                  "line %u names a file written by Redis, which this version cannot load yet: %.*s", number,
                  (int)line.len, line.ptr);
@@ -298,11 +314,7 @@ bool manifest_parse(struct bytes text, const char *name, struct manifest *m, cha
         const char *newline = memchr(rest.ptr + head, '\n', rest.len - head);
         struct bytes line = bytes_of(rest.ptr, newline ? (size_t)(newline - rest.ptr) : rest.len);
         if (line.len > 6 && memcmp(line.ptr, "check ", 6) == 0) {
-            struct buf sum = {0};
-            buf_put(&sum, text.ptr, at);
-            manifest_put_check(&sum);
-            bool is_valid = sum.len == text.len && memcmp(sum.ptr, text.ptr, sum.len) == 0;
-            buf_deinit(&sum);
+            bool is_valid = rest.len == sizeof "check 0123456789abcdef" && manifest_is_intact(text);
             if (is_valid && next == 0 && m->count > 0)
                 return true;
             snprintf(why, why_size, "line %u: the checksum is wrong, or files are missing before it", number);
@@ -314,7 +326,7 @@ bool manifest_parse(struct bytes text, const char *name, struct manifest *m, cha
             !((at == 0 && manifest_read_base(line, name, &m->base)) ||
               (may_be_journal && manifest_read_journal(line, name, &m->generations[m->count - 1])) ||
               (manifest_read_line(line, name, &l) && manifest_take_line(m, &l, &next))))
-            return manifest_refuse_line(line, number, why, why_size);
+            return manifest_refuse_line(text, line, number, why, why_size);
         at += line.len + 1;
         number++;
     }

@@ -22,6 +22,7 @@
 
 #include "core/base/digest/xxh3_avx2.h"
 #include "core/base/min_max.h"
+#include "core/base/num.h"
 #include "core/base/simd.h"
 
 #define XXH_INLINE_ALL
@@ -186,6 +187,12 @@ static enum segment_parse_result segment_open_line(struct bytes data, size_t lin
     *cursor_out = (struct segment_cursor){data.ptr, newline - 1 - SEGMENT_SUM_DIGITS};
     *line_bytes_out = len;
     return SEGMENT_LINE;
+}
+
+bool segment_is_newer_header(struct bytes head, const char *kind) {
+    uint64_t version;
+    return bytes_equal(bytes_take_field(&head, ' '), bytes_cstr(kind)) && head.ptr != NULL &&
+           num_parse_uint(bytes_take_field(&head, ' '), &version) && version > 1;
 }
 
 bool segment_parse_header(struct bytes data, struct segment_header *header_out, size_t *line_bytes_out) {

@@ -54,6 +54,10 @@ struct segment_frame {
 /* Appends the header line. */
 void segment_put_header(struct buf *to, const struct segment_header *header);
 
+/* True if `head`, the start of a file, is `kind` and a version above 1. The headers of segments and of the commit
+ * journal begin that way in every version. */
+bool segment_is_newer_header(struct bytes head, const char *kind);
+
 /* Parses the header line at the start of `data`. Returns false if it is missing or its checksum is wrong. */
 bool segment_parse_header(struct bytes data, struct segment_header *header_out, size_t *line_bytes_out);
 

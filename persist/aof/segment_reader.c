@@ -8,6 +8,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/version.h"
 
 #include <fcntl.h>
 
@@ -81,13 +82,19 @@ enum err segment_reader_open(struct segment_reader *r, struct io_fs *fs, const c
     if (e == ERR_OK)
         e = reader_view(r, 0, SEGMENT_HEADER_MAX, &head);
     if (e == ERR_OK && !segment_parse_header(head, &r->header, &line_bytes))
-        e = ERR_CORRUPT;
+        e = segment_is_newer_header(head, "#BASALT-SEGMENT") ? ERR_UNSUPPORTED : ERR_CORRUPT;
     if (e != ERR_OK) {
         segment_reader_close(r);
         return e;
     }
     r->first = r->next = line_bytes;
     return ERR_OK;
+}
+
+const char *segment_reader_explain(enum err e) {
+    if (e == ERR_CORRUPT)
+        return "invalid segment header; restore the AOF directory from a backup";
+    return e == ERR_UNSUPPORTED ? NEWER_FILE_REFUSAL : err_explain(e);
 }
 
 void segment_reader_close(struct segment_reader *r) {

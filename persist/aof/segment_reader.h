@@ -56,9 +56,13 @@ enum segment_read {
     SEGMENT_READ_FAULT,   /* read error; see *fault_out */
 };
 
-/* Opens the file read-only and reads its header. ERR_CORRUPT when there is no valid header. After a
- * failure nothing is open. */
+/* Opens the file read-only and reads its header. ERR_CORRUPT when there is no valid header, and
+ * ERR_UNSUPPORTED for that of a newer version. After a failure nothing is open. */
 enum err segment_reader_open(struct segment_reader *r, struct io_fs *fs, const char *path) ATTR_MUST_USE;
+
+/* The problem and its remedy, for an error of segment_reader_open. */
+const char *segment_reader_explain(enum err e);
+
 void segment_reader_close(struct segment_reader *r);
 
 /* Frees the buffer if it has grown for a large frame. segment_reader_next does so too, before it reads. */

@@ -30,11 +30,14 @@ struct tail_record {
     uint64_t segment_id;
     uint64_t started;
     uint64_t finished;
-    uint64_t identity; /* of the table's file; 0: unknown */
+    uint64_t identity; /* with `inode`, the struct io_fs_identity of the table's file; or TAIL_MARKED_COPY */
     /* Only in the first entry: a block that the commit journal with this ID has made durable. */
     uint64_t journal_id, journal_block;
-    uint64_t unused[2];
+    uint64_t inode;
+    uint64_t unused;
 };
+
+static constexpr uint64_t TAIL_MARKED_COPY = UINT64_MAX;
 
 static_assert(sizeof(struct tail_record) == 64, "an entry is one cache line");
 
@@ -60,7 +63,9 @@ enum err tail_entry_open(const struct manifest_location *location, const struct 
     enum err e = open_table(location, g, O_RDWR | O_CREAT, &fd);
     if (e != ERR_OK)
         return e;
-    record.identity = htole64(io_fs_identify(location->fs, fd));
+    struct io_fs_identity identity = io_fs_identify(location->fs, fd);
+    record.identity = htole64(identity.id);
+    record.inode = htole64(identity.inode);
     e = io_fs_write(location->fs, fd, bytes_of(&record, sizeof record), entry_out->offset);
     if (e == ERR_OK)
         e = io_fs_fsync(location->fs, fd); /* I2 */
@@ -87,8 +92,9 @@ enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) {
     return store(entry, offsetof(struct tail_record, finished), seq);
 }
 
-static bool is_copied(const struct tail_record *record, uint64_t identity) {
-    return record->identity != 0 && le64toh(record->identity) != identity;
+static bool is_copied(const struct tail_record *record, struct io_fs_identity found) {
+    struct io_fs_identity stored = {le64toh(record->identity), le64toh(record->inode)};
+    return stored.id == TAIL_MARKED_COPY || !io_fs_is_same_file(stored, found);
 }
 
 enum err tail_table_check(const struct manifest_location *location, const struct manifest_generation *g,
@@ -97,7 +103,7 @@ enum err tail_table_check(const struct manifest_location *location, const struct
     enum err e = open_table(location, g, O_RDONLY, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
-    uint64_t identity = io_fs_identify(location->fs, fd);
+    struct io_fs_identity identity = io_fs_identify(location->fs, fd);
     for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
         struct tail_record record = {0};
         size_t got;
@@ -153,7 +159,7 @@ enum err tail_table_allow_truncation(const struct manifest_location *location,
 }
 
 enum err tail_table_mark_copy(const struct manifest_location *location, const struct manifest_generation *g) {
-    uint64_t identity = UINT64_MAX;
+    uint64_t identity = TAIL_MARKED_COPY;
     return store_offline(location, g, 0, offsetof(struct tail_record, identity),
                          bytes_of(&identity, sizeof identity));
 }

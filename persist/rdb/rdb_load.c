@@ -299,8 +299,10 @@ static bool insert(struct worker *w, const struct record *record, struct entry *
     struct engine *engine = w->options->engines[record->engine];
     if (UNLIKELY(w->options->discards_values)) {
         struct entry *whole = e;
-        e = entry_new_int(entry_key(whole), 0, ENTRY_NO_EXPIRE);
+        e = w->options->discards_keys ? NULL : entry_new_int(entry_key(whole), 0, ENTRY_NO_EXPIRE);
         entry_free(whole);
+        if (e == NULL)
+            return true;
     }
     struct keyspace *ks = engine_find_db(engine, record->db);
     if (UNLIKELY(ks == NULL)) {

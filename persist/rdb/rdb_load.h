@@ -39,6 +39,7 @@ struct rdb_load_options {
     bool skips_unloadable;
     bool skips_absent;    /* like skips_unloadable, but only for the types that Basalt lacks */
     bool discards_values; /* each value is decoded, but the key is stored with the value 0 to save memory */
+    bool discards_keys;   /* with discards_values: nothing is stored, so a repeated key goes unnoticed */
     struct engine_overflow overflow;    /* see rdb_quota.h */
     const struct rdb_stub_check *stubs; /* NULL: a stub is a value of an unknown type */
 

@@ -147,7 +147,7 @@ static bool check_segment(const char *path, const struct segment_patch *patch, s
     char why[CHECK_WHY_MAX];
     enum err e = segment_reader_open(reader, io_fs_real(), path);
     if (e != ERR_OK) {
-        printf("%s: %s\n", path, e == ERR_CORRUPT ? "invalid segment header" : err_explain(e));
+        printf("%s: %s\n", path, segment_reader_explain(e));
         return false;
     }
     reader->patch = patch;

@@ -262,7 +262,7 @@ static bool fix_open(struct fix *fix, bool *is_damaged_out) {
         aof_files_find_listed(fix->location, path);
         enum err e = segment_reader_open(&fix->readers[k], io_fs_real(), path);
         if (e != ERR_OK || fix->readers[k].header.id != m->id) {
-            printf("%s: %s\n", path, e == ERR_OK ? "does not match the manifest" : err_explain(e));
+            printf("%s: %s\n", path, e == ERR_OK ? "does not match the manifest" : segment_reader_explain(e));
             fix->readers[k].fd = e == ERR_OK ? fix->readers[k].fd : -1;
             is_open = false;
             continue;

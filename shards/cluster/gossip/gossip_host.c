@@ -157,7 +157,7 @@ static bool restore_role(struct gossip_host *host, struct config *config, struct
     return !role.is_replica || config_put(config, config_id_of("replicaof"), bytes_cstr(value), error_out);
 }
 
-struct gossip_host *gossip_host_open(struct config *config, struct buf *error_out) {
+static struct gossip_host *host_new(const struct config *config) {
     struct gossip_host *host = mem_zalloc(sizeof *host);
     char secret[RUN_ID_CHARS + 1];
     server_make_id(secret);
@@ -166,7 +166,6 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
     pthread_cond_init(&host->changed, NULL);
     link_init_head(&host->waiting);
     host->file = (struct gossip_file){.fs = io_system_fs(), .lock_fd = -1};
-    snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
     host->bus_port = gossip_host_bus_port(config);
     host->clock_offset_ms = io_clock_ms(CLOCK_REALTIME) - io_clock_ms(CLOCK_BOOTTIME);
     host->gossip = gossip_new(&(struct gossip_options){
@@ -178,6 +177,21 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
         .is_tls = config_tls(config)->tls_cluster,
         .now_ms = gossip_host__now_ms(host),
     });
+    return host;
+}
+
+bool gossip_host_read_node_id(const struct config *config, char *id_out, struct buf *error_out) {
+    struct gossip_host *host = host_new(config);
+    buf_printf(&host->file.path, "%s%c", config_cluster(config)->cluster_config_file, '\0');
+    bool is_loaded = load_file(host, error_out);
+    snprintf(id_out, RUN_ID_CHARS + 1, "%s", is_loaded ? gossip_own_id(host->gossip) : "");
+    gossip_host_close(host);
+    return is_loaded;
+}
+
+struct gossip_host *gossip_host_open(struct config *config, struct buf *error_out) {
+    struct gossip_host *host = host_new(config);
+    snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
     if (gossip_host_check(config, error_out) &&
         gossip_file_lock(&host->file, config_process(config)->dir,
                          config_cluster(config)->cluster_config_file, error_out) == GOSSIP_FILE_LOCKED &&

@@ -23,6 +23,10 @@ bool gossip_host_check(const struct config *config, struct buf *error_out);
  * cluster-bus-port-protected-mode forbids the configuration. */
 bool gossip_host_check_protection(const struct config *config, struct buf *error_out) ATTR_MUST_USE;
 
+/* Reads nodes.conf as gossip_host_open does, but without its lock, and writes the node's ID to RUN_ID_CHARS + 1 bytes.
+ * Requires that gossip_host_check has passed. Returns false after appending the reason to `error_out`. */
+bool gossip_host_read_node_id(const struct config *config, char *id_out, struct buf *error_out) ATTR_MUST_USE;
+
 /* Locks and loads nodes.conf, sets `replicaof` in the configuration, and gives the value for server->gossip. Call it
  * before server_new. Returns NULL after appending the reason to `error_out`. */
 struct gossip_host *gossip_host_open(struct config *config, struct buf *error_out);

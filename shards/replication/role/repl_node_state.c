@@ -26,6 +26,7 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/version.h"
 #include "core/io/atomic_file.h"
 #include "core/os/process.h"
 #include "core/os/whole_file.h"
@@ -109,13 +110,19 @@ static void release_name(struct io_fs *fs, struct state_path *path) {
     path->name[0] = '\0';
 }
 
+static void print_names(const struct server *server, char usual_out[NAME_MAX + 1],
+                        char by_port_out[NAME_MAX + 1]) {
+    snprintf(usual_out, NAME_MAX + 1, "group-%.200s.state", config_snapshots(server->config)->dbfilename);
+    snprintf(by_port_out, NAME_MAX + 1, "witness-%u.state",
+             (uint16_t)config_replication_port(server->config));
+}
+
 /* A server keeps the name with its port for as long as the first one's file exists. */
 static void choose_name(const struct server *server, struct state_path *path_out) {
     const char *dbfilename = config_snapshots(server->config)->dbfilename;
     struct io_fs *fs = server->fs;
-    char by_port[sizeof "witness-65535.state"];
-    snprintf(by_port, sizeof by_port, "witness-%u.state", (uint16_t)config_replication_port(server->config));
-    snprintf(path_out->name, sizeof path_out->name, "group-%.200s.state", dbfilename);
+    char by_port[NAME_MAX + 1];
+    print_names(server, path_out->name, by_port);
     snprintf(path_out->dir, sizeof path_out->dir, "%s", configured_dir(server));
     snprintf(path_out->dbfilename, sizeof path_out->dbfilename, "%s", dbfilename);
     path_out->lock = -1;
@@ -144,14 +151,36 @@ static enum state_origin read_state(struct io_fs *fs, const char *name, struct n
     enum err e = io_fs_open(fs, name, O_RDONLY, 0, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? STATE_MISSING : STATE_DAMAGED;
-    uint64_t file_id = io_fs_identify(fs, fd);
+    struct io_fs_identity found = io_fs_identify(fs, fd);
     io_fs_close(fs, fd);
     bool is_valid = whole_file_read(fs, name, &data) && data.len != 0 &&
                     node_state_decode(buf_bytes(&data), process_boot_id(fs), state_out);
     buf_deinit(&data);
     if (!is_valid)
         return STATE_DAMAGED;
-    return state_out->file_id != 0 && state_out->file_id != file_id ? STATE_COPIED : STATE_OWN;
+    struct io_fs_identity stored = {state_out->file_id, state_out->file_inode};
+    return io_fs_is_same_file(stored, found) ? STATE_OWN : STATE_COPIED;
+}
+
+bool repl_node_state__check_version(const struct server *server) {
+    char usual[NAME_MAX + 1], by_port[NAME_MAX + 1];
+    struct buf data = {0};
+    print_names(server, usual, by_port);
+    const char *name = io_fs_exists(server->fs, by_port) ? by_port : usual;
+    const char *why = NULL;
+    bool is_read = whole_file_read(server->fs, name, &data) && data.len != 0;
+    if (is_read && node_state_is_newer(buf_bytes(&data)))
+        why = NEWER_FILE_REFUSAL
+            ". Or delete the file: this node then has the role of its configuration, and joins "
+            "its group as a new member";
+    else if (is_read && node_state_is_of_0_1(buf_bytes(&data)))
+        why =
+            "version 0.1.0 has written it, whose groups this one cannot continue. With that version, let the "
+            "replicas catch up and stop all nodes. Then delete the file on each";
+    buf_deinit(&data);
+    if (why != NULL)
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s cannot be loaded: %s", name, why);
+    return why == NULL;
 }
 
 struct timespec repl_node_state__peek(const struct server *server, struct node_state *state_out) {
@@ -188,14 +217,15 @@ void repl_node_state__free(struct repl_node_state *file) {
 }
 
 /* The directory and the name outlast rewrites. */
-static uint64_t identify_aof(const struct server *server) {
+static struct io_fs_identity identify_aof(const struct server *server) {
     const char *name = config_aof(server->config)->appendfilename;
     int fd;
     if (io_fs_open(server->fs, config_aof(server->config)->appenddirname, O_RDONLY, 0, &fd) != ERR_OK)
-        return 0;
-    uint64_t id = io_fs_identify(server->fs, fd);
+        return (struct io_fs_identity){0};
+    struct io_fs_identity dir = io_fs_identify(server->fs, fd);
     io_fs_close(server->fs, fd);
-    return crc64_feed(id, name, strlen(name));
+    return (struct io_fs_identity){crc64_feed(dir.id, name, strlen(name)),
+                                   crc64_feed(dir.inode, name, strlen(name))};
 }
 
 static int64_t find_snapshot_ns(const struct server *server) {
@@ -210,7 +240,6 @@ static void describe_data(const struct server *server, struct node_data *data_ou
     const struct loading *loading = server->loading;
     bool is_renewed = history->previous_id_end >= 0;
     *data_out = (struct node_data){.is_doubtful = loading->is_doubtful, .aof.count = loading->aof_end_count};
-    data_out->aof.id = identify_aof(server);
     memcpy(data_out->aof.segments, loading->aof_ends, sizeof loading->aof_ends);
     if (history->is_active)
         memcpy(data_out->position.id, is_renewed ? history->previous_id : history->id, RUN_ID_CHARS);
@@ -250,10 +279,14 @@ void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
     bool is_own_role = (origin == STATE_OWN || state->role.primary.port == 0) && state->role.port != 0 &&
                        state->role.port == config_replication_port(server->config);
     describe_data(server, &data);
+    struct io_fs_identity aof = identify_aof(server), recorded = {state->aof.id, state->aof_inode};
+    data.aof.id = aof.id;
     file->snapshot_ns = find_snapshot_ns(server);
     data.is_doubtful |= origin == STATE_COPIED;
-    if (origin == STATE_COPIED) /* presumably together with the AOF, so the estimate holds */
-        state->aof.id = data.aof.id;
+    /* A copy was presumably made together with the AOF, so the estimate holds. */
+    if (origin == STATE_COPIED || (recorded.id != 0 && io_fs_is_same_file(recorded, aof)))
+        state->aof.id = aof.id;
+    state->aof_inode = aof.inode;
     if (origin == STATE_OWN && state->serial == 0 && state->stop.id[0] == '\0') /* version 0.2 has crashed */
         read_checkpoint(server, state, data.aof.id);
     enum node_verdict verdict = node_state_judge(state, &data);
@@ -319,8 +352,11 @@ static bool update_ends(struct repl_node_state *file, int64_t now_ms) {
     file->ends_at_ms = now_ms + STATE_ENDS_MS;
     for (unsigned i = 0; i < ends->count; i++) {
         uint64_t end = atomic_load(&file->server->shards[i]->aof_status->acked_end);
-        if (i == 0 && (ends->id == 0 || (end ^ ends->segments[i]) >> AOF_POSITION_SEQ_BITS != 0))
-            ends->id = identify_aof(file->server);
+        if (i == 0 && (ends->id == 0 || (end ^ ends->segments[i]) >> AOF_POSITION_SEQ_BITS != 0)) {
+            struct io_fs_identity aof = identify_aof(file->server);
+            ends->id = aof.id;
+            file->state.aof_inode = aof.inode;
+        }
         has_grown |= end != ends->segments[i];
         ends->segments[i] = end;
     }
@@ -458,7 +494,9 @@ static void on_created([[maybe_unused]] struct shard *shard, struct background_i
     file->old_path.len = 0;
     if (file->result == ERR_OK) {
         file->mirror = file->writing;
-        file->state.file_id = io_fs_identify(file->server->fs, file->fd);
+        struct io_fs_identity identity = io_fs_identify(file->server->fs, file->fd);
+        file->state.file_id = identity.id;
+        file->state.file_inode = identity.inode;
         file->is_due |= file->state.file_id != 0;
     } else {
         file->fd = -1;
@@ -474,7 +512,7 @@ static void start_creation(struct repl_node_state *file) {
     if (file->path.name[0] == '\0')
         choose_name(file->server, &file->path);
     file->is_creating = true;
-    file->state.file_id = 0;
+    file->state.file_id = file->state.file_inode = 0;
     for (size_t slot = 1; slot <= NODE_STATE_SLOTS; slot++) {
         node_state_encode(&file->state, &file->data);
         size_t padding = slot * NODE_STATE_SLOT_BYTES - file->data.len;

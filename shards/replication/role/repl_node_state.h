@@ -13,6 +13,10 @@
 struct repl_node_state;
 struct server;
 
+/* Returns false, after logging the remedy, if the file is of a version that this one cannot read. Locks and
+ * changes nothing. Blocks. */
+bool repl_node_state__check_version(const struct server *server);
+
 /* Reads the record, for a server that is not running yet. A missing or damaged one is all zeros. A copy may be in
  * another deployment, so it never makes the node a replica. Returns when the file was last written. Blocks. */
 struct timespec repl_node_state__peek(const struct server *server, struct node_state *state_out);

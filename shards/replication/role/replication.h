@@ -30,6 +30,10 @@ void replication_init_server(struct server *server);
  * Call it before the shards are created. */
 void replication_restore_role(struct server *server);
 
+/* Returns false, after logging the remedy, if a newer version has written the state file or the position beside the
+ * AOF. A start would otherwise replace them. Locks and changes nothing. */
+bool replication_check_file_versions(const struct server *server);
+
 /* Makes the state file keep the role from now on. The caller holds shard 0's baton. */
 void replication_keep_role(struct server *server);
 

@@ -12,6 +12,7 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
+#include "core/config/version.h"
 #include "core/os/whole_file.h"
 #include "persist/aof/aof_repl_state.h"
 #include "shards/replication/history/repl_history.h"
@@ -100,6 +101,9 @@ struct saved_state {
     int64_t level_end[SAVED_LEVELS_MAX], excluded_end[SAVED_LEVELS_MAX];
 };
 
+/* The format of version 0.1, which has room for 7 levels. */
+enum { SAVED_FORMAT_0_1 = offsetof(struct saved_state, level_end) + 2 * 7 * sizeof(int64_t) };
+
 void replication_save_state(struct server *server, bool has_aof, struct buf *state) {
     struct repl_history *history = server->repl.history;
     struct repl_backlog *backlog = &history->backlog;
@@ -132,6 +136,34 @@ void replication_save_state(struct server *server, bool has_aof, struct buf *sta
 }
 
 /* ---- starting ---- */
+
+static bool has_newer_position(const struct manifest_location *location) {
+    struct buf state = {0};
+    uint32_t format;
+    if (!aof_repl_state_peek(location, &format) || format == sizeof(struct saved_state) ||
+        format == SAVED_FORMAT_0_1)
+        return false;
+    aof_repl_state_read(location, &state);
+    bool is_valid = state.len != 0;
+    buf_deinit(&state);
+    return is_valid;
+}
+
+bool replication_check_file_versions(const struct server *server) {
+    const struct config *config = server->config;
+    struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
+                                         config_aof(config)->appendfilename};
+    char path[MANIFEST_PATH_MAX];
+    if (config->is_sentinel)
+        return true;
+    if (!config_aof(config)->appendonly || !has_newer_position(&location))
+        return repl_node_state__check_version(server);
+    aof_repl_state_path(&location, path);
+    logger_log(&server->logger, LOGLEVEL_WARNING,
+               "%s cannot be loaded: " NEWER_FILE_REFUSAL ". Or delete the file, and accept a full sync",
+               path);
+    return false;
+}
 
 /* True if a file that `text` includes, the standard input or the command line has the directive. */
 static bool is_external(const struct config *config, struct bytes text, const char *name) {
@@ -276,6 +308,19 @@ static bool adopt_state(struct server *server, const struct saved_state *state, 
     return true;
 }
 
+/* That version numbered the levels differently, so only the end of its backlog is kept. */
+static bool adopt_state_of_0_1(struct server *server, struct bytes saved) {
+    struct saved_state state = {0};
+    if (saved.len < SAVED_FORMAT_0_1)
+        return false;
+    memcpy(&state, saved.ptr, offsetof(struct saved_state, level_end));
+    if (state.format != SAVED_FORMAT_0_1 ||
+        !adopt_state(server, &state, bytes_after(saved, SAVED_FORMAT_0_1)))
+        return false;
+    repl_backlog_trim(&server->repl.history->backlog, server->repl.history->backlog.end);
+    return true;
+}
+
 /* A position in the loaded data is a state without a backlog. */
 static bool adopt_loaded(struct server *server, const struct loading *loaded) {
     struct saved_state state = {0};
@@ -283,6 +328,8 @@ static bool adopt_loaded(struct server *server, const struct loading *loaded) {
         memcpy(&state, loaded->repl_state.ptr, sizeof state);
     if (state.format == sizeof state &&
         adopt_state(server, &state, bytes_after(loaded->repl_state, sizeof state)))
+        return true;
+    if (adopt_state_of_0_1(server, loaded->repl_state))
         return true;
     state = (struct saved_state){
         .start = loaded->repl_offset, .db = loaded->repl_db, .unapplied_bytes = loaded->repl_unapplied.len};

@@ -12,6 +12,7 @@
 #include "core/config/version.h"
 #include "core/io/atomic_file.h"
 #include "core/io/io_worker.h"
+#include "shards/replication/role/replication.h"
 #include "shards/runtime/server.h"
 #include "shards/server/lifecycle/event_loop.h"
 #include "shards/server/lifecycle/server_hooks.h"
@@ -179,4 +180,14 @@ int export_try_load(struct server *server, const struct recovery_check *check) {
     server->recovery = recovery_new(server);
     recovery_set_check(server->recovery, *check);
     return export_load_and_write(server, NULL);
+}
+
+bool export_dry_run(struct server *server, const char *node_id, unsigned shard_count) {
+    if (!replication_check_file_versions(server) || !warm_open_dry(server, node_id, shard_count))
+        return false;
+    if (!recovery_is_needed(server))
+        return true;
+    server->recovery = recovery_new(server);
+    recovery_set_dry_run(server->recovery);
+    return export_load_and_write(server, NULL) == 0;
 }

@@ -12,3 +12,7 @@ int export_run(struct server *server, const char *path);
 
 /* Like export_run, but only loads the files of `check` and writes nothing, to see whether a start could load them. */
 int export_try_load(struct server *server, const struct recovery_check *check);
+
+/* Makes a dry run (recovery.h) of the start of a server with `shard_count` shards and this ID in a cluster, or "".
+ * Returns false, after logging what that start would log, if it would refuse a stored file. */
+bool export_dry_run(struct server *server, const char *node_id, unsigned shard_count);

@@ -18,12 +18,13 @@ static const struct {
     int (*run)(int argc, char **argv);
     const char *help;
 } tools[] = {
-    {"--check-config", "FILE [OPTIONS]", 3, tool_check_config,
+    {"--check-config", "FILE [OPTIONS]", 3, tool_check_config, "check the directives and the stored files"},
+    {"--check-settings", "FILE [OPTIONS]", 3, tool_check_settings,
      "list wrong, ignored and different directives"},
     {"--check-rdb", "FILE [OPTIONS]", 3, tool_verify_rdb, "verify that an RDB file loads"},
     {"--check-aof", "AOF [OPTIONS]", 3, tool_verify_aof, "verify that an AOF file or directory loads"},
     {"--fix-aof", "AOF [OPTIONS]", 3, run_fix_aof, "truncate a corrupt AOF; keeps NAME.damaged"},
-    {"--cut-aof", "SECONDS AOF", 4, tool_cut_aof, "truncate an AOF at a Unix time; keeps NAME.whole"},
+    {"--cut-aof", "SECONDS AOF", 4, tool_cut_aof, "cut an AOF at a Unix time; keeps NAME.whole"},
     {"--export-rdb", "FILE [OPTIONS]", 3, tool_export_rdb, "export the data as an RDB file for Redis"},
     {"--export-aof", "DIR [OPTIONS]", 3, tool_export_aof, "export the data as an AOF directory for Redis"},
 };
@@ -138,5 +139,5 @@ int tool_with_server(struct config *config, const char *program,
 void tool_print_help(FILE *out) {
     fputs("\nOffline tools (first argument; see man basalt-server):\n", out);
     for (size_t i = 0; i < COUNT_OF(tools); i++)
-        fprintf(out, "  %-14s %-14s %s\n", tools[i].name, tools[i].arguments, tools[i].help);
+        fprintf(out, "  %-16s %-14s %s\n", tools[i].name, tools[i].arguments, tools[i].help);
 }

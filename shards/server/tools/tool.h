@@ -31,6 +31,7 @@ int tool_with_server(struct config *config, const char *program,
 /* ---- the tools, in files of their own; argv[0] is the program, argv[1] the tool's name ---- */
 
 int tool_check_config(int argc, char **argv);
+int tool_check_settings(int argc, char **argv);
 int tool_verify_rdb(int argc, char **argv);
 int tool_verify_aof(int argc, char **argv);
 /* Repairs the AOF with tool_fix_aof, which gets `answers`, and then checks it. */

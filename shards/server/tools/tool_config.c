@@ -1,4 +1,8 @@
-/* tool_config.c: basalt-server --check-config. It makes the checks of a start, but opens no port or data file. */
+/* tool_config.c: basalt-server --check-config. It makes the checks of a start, but opens no port, and locks and
+ * changes no file.
+ *
+ * --check-settings leaves out the stored files, for a service manager that checks before every start. Reading them
+ * would delay that start, and a check that is repeated until it passes could let it load files during their repair. */
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/flash.h"
@@ -19,6 +23,7 @@
 #include "shards/server/admin/config_warnings.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
 #include "shards/server/lifecycle/start_check.h"
+#include "shards/server/tools/export.h"
 #include "shards/server/tools/tool.h"
 #include "shards/storage/flash/tier_file.h"
 
@@ -31,6 +36,13 @@
 
 struct findings {
     unsigned counts[CONFIG_FINDING_KINDS];
+};
+
+/* What the check of the stored files must know of the server that the configuration describes. */
+struct layout {
+    bool checks_files;
+    unsigned shard_count;
+    char node_id[RUN_ID_CHARS + 1]; /* empty without a cluster */
 };
 
 static void print_finding(void *context, enum config_finding kind, const char *place, struct bytes text) {
@@ -124,15 +136,24 @@ static void check_flash(const struct config *config, unsigned shard_count, struc
         check_writable("flash-dir", path, errors);
 }
 
+static void check_cluster(const struct config *config, struct layout *layout, struct buf *errors) {
+    if (!config_cluster(config)->cluster_enabled)
+        return;
+    if (gossip_host_check(config, errors) &&
+        (!layout->checks_files || gossip_host_read_node_id(config, layout->node_id, errors)))
+        return;
+    buf_put_char(errors, '\n');
+    layout->checks_files = false;
+}
+
 /* Reports what server_new would refuse, and removes it from the configuration so that later checks can run. */
-static void check_layout(struct config *config, struct buf *errors) {
+static void check_layout(struct config *config, struct layout *layout, struct buf *errors) {
     char why[512];
     struct cpu_plan plan;
     const char *conflict = start_check_placement(config);
     if (conflict)
         buf_printf(errors, "%s\n", conflict);
-    if (config_cluster(config)->cluster_enabled && !gossip_host_check(config, errors))
-        buf_put_char(errors, '\n');
+    check_cluster(config, layout, errors);
     unsigned shard_count = 1;
     if (shard_sizing_plan(&plan, config, why, sizeof why)) {
         shard_count = plan.shard_count;
@@ -144,6 +165,7 @@ static void check_layout(struct config *config, struct buf *errors) {
     }
     start_check_ports(config, shard_count, errors);
     check_flash(config, shard_count, errors);
+    layout->shard_count = shard_count;
     config_cluster_mut(config)->cluster_enabled = config_basalt_mut(config)->shard_ports = false;
     config_basalt_mut(config)->shards = 1;
     must(config_put(config, config_id_of("cpu-list"), BYTES_LIT(""), errors));
@@ -165,13 +187,31 @@ static void check_credentials(struct config *config, const char *program, struct
     server_free(server);
 }
 
-static void check_whole(struct config *config, const char *program, struct buf *errors) {
+/* The log of the dry run has the cause and the remedy. */
+static void check_stored_files(struct config *config, const char *program, const struct layout *layout,
+                               struct buf *errors) {
+    char why[1];
+    config_basalt_mut(config)->io_backend = IO_BACKEND_EPOLL; /* it needs no permission */
+    struct server *server = server_new(config, program, why, sizeof why);
+    if (!server) /* check_credentials has reported that */
+        return;
+    fflush(stdout); /* the log bypasses its buffer */
+    server->logger.fd = STDOUT_FILENO;
+    logger_configure(&server->logger, config);
+    logger_set_level(&server->logger, LOGLEVEL_WARNING);
+    if (!export_dry_run(server, layout->node_id, layout->shard_count))
+        BUF_PUT_LIT(errors, "a start would refuse the stored files, for the reason that is logged above\n");
+    server_free(server);
+}
+
+static void check_whole(struct config *config, const char *program, bool checks_files, struct buf *errors) {
     enum err e =
         config_process(config)->dir ? io_fs_chdir(io_system_fs(), config_process(config)->dir) : ERR_OK;
     if (e != ERR_OK)
         buf_printf(errors, "dir: cannot enter '%s': %s\n", config_process(config)->dir, err_explain(e));
     else
         start_check_persistence(config, errors);
+    struct layout layout = {.checks_files = checks_files && e == ERR_OK && !config->is_sentinel};
     if (!config_main_port(config) &&
         !(config_network(config)->unixsocket && config_network(config)->unixsocket[0]))
         BUF_PUT_LIT(errors, "Configured to not listen anywhere: set port, tls-port or unixsocket.\n");
@@ -182,8 +222,10 @@ static void check_whole(struct config *config, const char *program, struct buf *
     check_addresses(config, errors);
     check_backend(config, errors);
     check_renames(config, errors);
-    check_layout(config, errors);
+    check_layout(config, &layout, errors);
     check_credentials(config, program, errors);
+    if (layout.checks_files)
+        check_stored_files(config, program, &layout, errors);
     if (config->is_sentinel)
         sentinel_host_check(config, errors);
 }
@@ -192,7 +234,7 @@ static void print_warning([[maybe_unused]] const void *ctx, struct bytes text) {
     printf("warning: %.*s\n", (int)text.len, text.ptr);
 }
 
-int tool_check_config(int argc, char **argv) {
+static int check_and_report(int argc, char **argv, bool checks_files) {
     struct findings findings = {0};
     struct config config;
     struct cgroup_mounts cgroups;
@@ -203,7 +245,7 @@ int tool_check_config(int argc, char **argv) {
     cgroup_find_memory(&cgroups, "");
     config_warnings_find(&config, (unsigned)config_basalt(&config)->shards, NULL, &cgroups, print_warning,
                          NULL);
-    check_whole(&config, argv[0], &errors);
+    check_whole(&config, argv[0], checks_files, &errors);
     for (size_t at = 0, end = 0; end < errors.len; end++) {
         if (errors.ptr[end] != '\n')
             continue;
@@ -215,4 +257,12 @@ int tool_check_config(int argc, char **argv) {
     buf_deinit(&errors);
     config_deinit(&config);
     return findings.counts[CONFIG_FINDING_ERROR] != 0;
+}
+
+int tool_check_config(int argc, char **argv) {
+    return check_and_report(argc, argv, true);
+}
+
+int tool_check_settings(int argc, char **argv) {
+    return check_and_report(argc, argv, false);
 }

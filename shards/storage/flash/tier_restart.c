@@ -19,11 +19,11 @@
 #include <stdlib.h>
 
 enum {
-    RESTART_VERSION = 3, /* covers the records, the stubs, and the numbers of the types and encodings */
     /* A failed start may have used the next generations (I2), so each start skips a random number of them. */
     RESTART_GENERATIONS_SKIPPED_MAX = 1 << 12,
 };
 
+/* In every version, the checksum and the version have these places. Version 2 has zeros for splits_bytes. */
 struct restart_token {
     uint64_t checksum; /* of the rest of the header */
     uint32_t version, generation;
@@ -42,7 +42,8 @@ struct restart_region {
 };
 
 /* The end of the keys file. The `db_end` results of tier_file_next_db follow the regions. Then come the split values,
- * from the next multiple of 8 bytes: for each a struct tier_split_head, and its pieces. */
+ * from the next multiple of 8 bytes: for each a struct tier_split_head, and its pieces. Version 2 ends before that
+ * padding. */
 struct restart_table {
     uint64_t rdb_crc;
     struct restart_region regions[];
@@ -121,11 +122,10 @@ static uint32_t restart_region_count(const struct restart_token *token) {
 }
 
 static size_t restart_table_bytes(const struct restart_token *token) {
-    return tier_round_up(sizeof(struct restart_table) +
-                             restart_region_count(token) * sizeof(struct restart_region) +
-                             token->db_end * sizeof(int32_t),
-                         sizeof(uint64_t)) +
-           token->splits_bytes;
+    size_t bytes = sizeof(struct restart_table) +
+                   restart_region_count(token) * sizeof(struct restart_region) +
+                   token->db_end * sizeof(int32_t);
+    return token->version == 2 ? bytes : tier_round_up(bytes, sizeof(uint64_t)) + token->splits_bytes;
 }
 
 /* The split value of the table that follows `previous`, or the first for NULL. Returns NULL at the end. */
@@ -160,6 +160,11 @@ static bool restart_read_table(struct tier_restart *restart, int fd) {
 
 /* ---- starting ---- */
 
+bool tier_restart_is_unknown(const struct tier_restart *restart) {
+    uint32_t version = restart != NULL ? restart->token.version : 0;
+    return version != 0 && (version < KEYS_FILE_VERSION_OLDEST || version > KEYS_FILE_VERSION);
+}
+
 void tier_restart_read_note(const struct tier_restart *restart, struct keys_file_note *note_out,
                             struct buf *text) {
     *note_out = restart->token.note;
@@ -172,9 +177,8 @@ void tier_restart_try(struct tier_restart *restart, int fd, struct buf *text) {
     const struct restart_token *token = &restart->token;
     uint64_t size, shards_bytes = TIER_PAGE_BYTES + (uint64_t)token->region_bytes *
                                                         TIER_REGIONS_PER_SHARD_MIN * options->shard_count;
-    if (token->version != RESTART_VERSION)
-        buf_printf(text, "it needs the version of Basalt that wrote it");
-    else if (options->bytes < MAX_OF(token->file_bytes, shards_bytes))
+    must(token->version != 0 && !tier_restart_is_unknown(restart));
+    if (options->bytes < MAX_OF(token->file_bytes, shards_bytes))
         buf_printf(text, "it needs a flash-size of at least %llumb%s",
                    (unsigned long long)tier_round_up(MAX_OF(token->file_bytes, shards_bytes), 1 << 20) >> 20,
                    options->bytes < token->file_bytes ? "" : ", or fewer shards");
@@ -207,6 +211,25 @@ static bool restart_on_locked(const struct tier_file_options *options, struct ti
     if (e != ERR_OK)
         snprintf(why, why_size, "The flash file %.200s/" TIER_FILE_NAME " cannot be used: %s", options->dir,
                  err_explain(e));
+    return may_start;
+}
+
+bool tier_restart_inspect(struct server *server, const struct tier_restart_context *context,
+                          const struct tier_file_options *options, char *why, size_t why_size) {
+    char path[PATH_MAX];
+    struct tier_file file = {.fs = options->fs};
+    struct tier_restart restart = {.server = server, .file_bytes = options->bytes, .context = *context};
+    struct tier_file_options with_restart = *options;
+    with_restart.restart = &restart;
+    if (snprintf(path, sizeof path, "%s/" TIER_FILE_NAME, options->dir) >= (int)sizeof path ||
+        io_fs_open(file.fs, path, O_RDONLY | O_NONBLOCK, 0, &file.fd) != ERR_OK) {
+        restart.file = &file;
+        file.fd = -1;
+        return context->choose(server, &restart, why, why_size); /* as for a new file, which has no token */
+    }
+    bool may_start = restart_on_locked(&with_restart, &file, why, why_size);
+    io_fs_close(file.fs, file.fd);
+    mem_free(restart.table);
     return may_start;
 }
 
@@ -347,7 +370,7 @@ enum err tier_restart_end_save(const struct tier_restart *restart, struct atomic
                                const struct keys_file_note *note) {
     const struct tier_file *file = restart->file;
     struct restart_token token = {
-        .version = RESTART_VERSION,
+        .version = KEYS_FILE_VERSION,
         .generation = atomic_load(&file->generation),
         .identity = file->identity,
         .file_bytes = restart->file_bytes,

@@ -25,7 +25,15 @@ struct tier_restart_context {
 /* True if the token in `dir` names data that no snapshot or AOF has. It locks and changes nothing. */
 bool tier_restart_has_only_copy(struct io_fs *fs, const char *dir);
 
+/* Calls `choose` as tier_open would with these options, and returns its result, but locks and changes nothing. Its
+ * `restart` lasts only for that call, and must not be discarded. */
+bool tier_restart_inspect(struct server *server, const struct tier_restart_context *context,
+                          const struct tier_file_options *options, char *why, size_t why_size);
+
 /* ---- within `choose` ---- */
+
+/* True if the token is of a version that this one cannot read. Accepts NULL. */
+bool tier_restart_is_unknown(const struct tier_restart *restart);
 
 /* True if no server has used the flash file yet. */
 bool tier_restart_is_new(const struct tier_restart *restart);
@@ -34,7 +42,8 @@ bool tier_restart_is_new(const struct tier_restart *restart);
 void tier_restart_read_note(const struct tier_restart *restart, struct keys_file_note *note_out,
                             struct buf *text);
 
-/* Keeps the records of the shutdown, or appends to `text` what prevents that. `fd` is the keys file, or -1. */
+/* Keeps the records of the shutdown, or appends to `text` what prevents that. `fd` is the keys file, or -1.
+ * Requires a token of a known version. */
 void tier_restart_try(struct tier_restart *restart, int fd, struct buf *text);
 
 /* Clears the token durably. Call it before the keys file, if there is one, is deleted. Accepts NULL. */

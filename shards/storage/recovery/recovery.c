@@ -137,25 +137,6 @@ void recovery_prepare_start(struct server *server) {
     gate_close(server, GATE_LOADING);
 }
 
-void recovery_set_read_only(struct recovery *r) {
-    r->is_read_only = true;
-}
-
-void recovery_set_read_only_aof(struct recovery *r) {
-    r->is_read_only = r->is_aof = true;
-    r->what = "The AOF";
-}
-
-void recovery_set_check(struct recovery *r, struct recovery_check check) {
-    r->is_read_only = r->is_check = true;
-    r->is_aof = check.is_aof;
-    r->is_preload = false;
-    r->what = r->is_aof ? "The AOF" : "The snapshot";
-    r->checked_file = check.file;
-    if (check.file == NULL)
-        r->location = check.location;
-}
-
 static bool recovery_must_end(const struct recovery *r) {
     return r->is_serving && atomic_load_explicit(&r->server->is_stopping, memory_order_relaxed);
 }
@@ -190,7 +171,8 @@ static void recovery_open_generation(struct recovery *r, size_t i) {
         r->segments[k].recovery = r;
         r->segments[k].index = k;
     }
-    recovery__read_journal(r);
+    if (!r->is_aof_in_use)
+        recovery__read_journal(r);
 }
 
 void recovery__close_generation(struct recovery *r) {
@@ -234,8 +216,10 @@ static void recovery_prepare_generations(struct recovery *r) {
     }
     if (r->warm != NULL)
         return;
-    r->initial_engine_count = r->generation->shard_count;
     recovery__rdb_open(r, path, true);
+    if (r->rdb == NULL)
+        return;
+    r->initial_engine_count = r->generation->shard_count;
     recovery__rdb_expect(r, base->bytes, base->crc);
 }
 
@@ -263,10 +247,12 @@ static void recovery_prepare_aof(struct recovery *r) {
     }
     enum err found = e;
     if (e == ERR_NOTFOUND)
-        e = aof_files_check(&r->location, why, sizeof why);
+        e = aof_files_check(&r->location, !r->is_read_only, why, sizeof why);
+    if (e == ERR_NOTFOUND && r->is_dry_run) /* a start would have created the directory */
+        e = ERR_OK;
     if (e == ERR_OK || found == ERR_CORRUPT)
         recovery__redis_find(r);
-    if (r->redis || atomic_load(&r->has_failed))
+    if (r->redis || atomic_load(&r->has_failed) || (e == ERR_OK && r->is_dry_run))
         return;
     if (e == ERR_OK && r->is_read_only)
         e = ERR_NOTFOUND;
@@ -358,6 +344,8 @@ static void recovery_replay(struct recovery *r, unsigned k) {
         recovery__warm_skip_replay(r, k);
         return;
     }
+    if (r->is_dry_run)
+        return;
     struct recovery_segment *s = &r->segments[k];
     char why[RECOVERY_WHY_MAX] = "";
     char path[MANIFEST_PATH_MAX];
@@ -610,7 +598,7 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     if (r->step == STEP_RDB_VERIFY || r->step == STEP_RESHARD_PUT)
         for (unsigned k = thread; k < r->engine_count; k += r->threads)
             recovery__define_indexes(r, r->engines[k], &p.budget);
-    if (r->step == STEP_WARM_RESTORE)
+    if (r->step == STEP_WARM_RESTORE && !r->is_dry_run)
         recovery__warm_restore(r, shard);
     if (r->step == STEP_OPEN && r->warm == NULL)
         MEMORY_LIMITS_FOR_EACH (limit, shard)
@@ -667,7 +655,10 @@ static enum recovery_step recovery_next(struct recovery *r) {
     if (recovery_is_interrupted(r) || atomic_load(&r->has_failed)) /* I1 */
         return STEP_ABORT;
     switch (r->step) {
-    case STEP_PREPARE: return r->initial_engine_count ? STEP_RESHARD_BEGIN : STEP_SCAN;
+    case STEP_PREPARE:
+        if (r->initial_engine_count)
+            return STEP_RESHARD_BEGIN;
+        return r->generation ? STEP_SCAN : STEP_FINISH; /* a dry run may find no file */
     case STEP_RDB_LOAD: return recovery__rdb_must_restart(r) ? STEP_RDB_DISCARD : STEP_RDB_VERIFY;
     case STEP_RDB_VERIFY: return r->warm != NULL ? STEP_WARM_RESTORE : recovery_after_rdb(r);
     case STEP_WARM_RESTORE: return recovery_after_rdb(r);
@@ -677,7 +668,7 @@ static enum recovery_step recovery_next(struct recovery *r) {
     case STEP_REDIS_WRITE: return STEP_REDIS_COMMIT;
     case STEP_REDIS_COMMIT: return STEP_OPEN_JOURNAL;
     case STEP_NEXT_GENERATION: return STEP_SCAN;
-    case STEP_SCAN: return STEP_CUT;
+    case STEP_SCAN: return r->is_aof_in_use ? STEP_FINISH : STEP_CUT;
     case STEP_CUT: return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : STEP_REPLAY;
     case STEP_RESHARD_BEGIN: return STEP_RESHARD_TAKE;
     case STEP_RESHARD_TAKE: return STEP_RESHARD_PUT;

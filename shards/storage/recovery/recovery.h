@@ -49,6 +49,12 @@ struct recovery_check {
 
 void recovery_set_check(struct recovery *recovery, struct recovery_check check);
 
+/* Makes the load a *dry run*, which finds out whether a start would refuse the configured files. It locks and changes
+ * nothing, and keeps no key, so a server may be running beside it. It decodes every value of an RDB file and verifies
+ * all checksums, but runs no command of an AOF. Of segments that a server is writing, it reads only the headers. Call
+ * before recovery_run. */
+void recovery_set_dry_run(struct recovery *recovery);
+
 /* Call on every shard thread after opening its io; returns when all have finished. Returns false on all threads,
  * with the reason logged, if loading failed or a shutdown interrupted it. */
 bool recovery_run(struct recovery *recovery, struct shard *shard);

@@ -133,22 +133,24 @@ void recovery__scan(struct recovery *r, unsigned k) {
     char why[RECOVERY_WHY_MAX];
     recovery__path(r, k, path);
     enum err e = segment_reader_open(&s->reader, r->location.fs, path);
+    if (e == ERR_NOTFOUND && r->is_aof_in_use) /* a rewrite has ended */
+        return;
     if (e != ERR_OK) {
-        recovery__fail(r, path,
-                       e == ERR_CORRUPT ? "invalid segment header; restore the AOF directory from a backup"
-                                        : err_explain(e));
+        recovery__fail(r, path, segment_reader_explain(e));
         return;
     }
     s->is_open = true;
     s->reader.on_chunk = recovery_on_chunk;
     s->reader.ctx = s;
-    s->reader.patch = INJECTED(JOURNAL_IGNORED) ? NULL : &r->patches[k];
     const struct segment_header *h = &s->reader.header;
     if (h->id != g->segments[k].id || h->generation != g->number || h->shard != k ||
         h->shard_count != g->shard_count) {
         recovery__fail(r, path, "does not match the manifest: the file was replaced or swapped");
         return;
     }
+    if (r->is_aof_in_use)
+        return;
+    s->reader.patch = INJECTED(JOURNAL_IGNORED) ? NULL : &r->patches[k];
     e = segment_scan(&s->reader, &s->scan, why, sizeof why);
     if (e == ERR_CORRUPT)
         recovery_fail_repairable(r, k, why);

@@ -88,6 +88,8 @@ struct recovery {
     bool is_single_thread;          /* one thread runs every shard's steps in turn */
     bool is_read_only;              /* no file may change */
     bool is_check;                  /* is_read_only, and the data is not used afterwards */
+    bool is_dry_run;                /* is_check, of the configured files; see recovery_set_dry_run */
+    bool is_aof_in_use;             /* with is_dry_run: a server may change the AOF at any time */
     const char *checked_file; /* with is_check: the one file to load, or NULL for the AOF at `location` */
     bool has_snapshot;        /* the data comes from dbfilename, also if that seeds a new AOF */
     bool is_preload;          /* the data comes from preload-file */

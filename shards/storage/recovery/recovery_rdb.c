@@ -59,7 +59,9 @@ void recovery__rdb_open(struct recovery *r, const char *path, bool is_base) {
     enum err e = io_fs_open(r->location.fs, path, O_RDONLY, 0, &rdb->fd);
     if (e == ERR_OK)
         e = io_fs_size(r->location.fs, rdb->fd, &rdb->size);
-    if (e != ERR_OK)
+    if (e == ERR_NOTFOUND && r->is_aof_in_use && r->generation && r->warm == NULL) /* a rewrite has ended */
+        recovery__rdb_close(r);
+    else if (e != ERR_OK)
         rdb_fail(r, path, err_explain(e)); /* I2 */
     else
         atomic_fetch_add(&r->server->loading->total_bytes, rdb->size);
@@ -137,6 +139,8 @@ static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
 static bool rdb_on_command(struct recovery *r, struct rdb_file_reader *f) {
     struct recovery_file file = {r, r->rdb->path};
     struct engine *engine = r->engines[0];
+    if (r->is_dry_run && !r->rdb->has_expectation)
+        return true;
     r->rdb->has_commands = true;
     if (!r->rdb->runs_commands) { /* I3 */
         snprintf(f->why, sizeof f->why, "it has a command, which Basalt's own files never have");
@@ -242,7 +246,8 @@ void recovery__rdb_begin(struct recovery *r) {
                          config_replication(r->config)->replicaof.count != 0 || r->is_check,
         .skips_unloadable = recovery__skips(r),
         .overflow = engine_overflow(&r->server->shards[0]->engine),
-        .discards_values = r->is_check && !r->is_aof && !r->rdb->runs_commands,
+        .discards_values = r->is_dry_run || (r->is_check && !r->is_aof && !r->rdb->runs_commands),
+        .discards_keys = r->is_dry_run,
         .stubs = r->warm != NULL ? &r->warm->stubs : NULL,
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,

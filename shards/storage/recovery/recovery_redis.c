@@ -228,7 +228,7 @@ void recovery__redis_replay(struct recovery *r) {
     r->initial_engine_count = 0;
     r->engines[0]->names = r->server->names;
     loading_note_writer(r->server->loading, r->redis->files.backup_bytes != 0, r->rdb_version);
-    while (r->redis->has_commands && i < r->redis->files.count && redis_replay_file(r, i))
+    while (r->redis->has_commands && !r->is_dry_run && i < r->redis->files.count && redis_replay_file(r, i))
         i++;
 }
 

@@ -12,7 +12,8 @@
  *   I2  The keys file never hides a snapshot or an AOF that has changed since the shutdown.
  *   I3  No keys file appears after another server has started. A start takes the lock and then deletes the temporary
  *       file. A save creates that file and then checks the lock. So either the check or the rename fails.
- *   I4  Neither new settings nor a new snapshot destroy the only copy of guarded data. The start is refused instead. */
+ *   I4  Neither new settings nor a new snapshot destroy the only copy of guarded data. The start is refused instead.
+ *   I5  A keys file of a version that this one cannot read is never discarded, guarded or not. The start is refused. */
 #include "shards/storage/recovery/warm.h"
 
 #include "core/base/keyhash.h"
@@ -24,12 +25,14 @@
 #include "core/config/sections/memory.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/version.h"
 #include "core/io/io_worker.h"
 #include "core/os/runtime_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/compression_saved.h"
 #include "shards/storage/flash/tier.h"
+#include "shards/storage/flash/tier_file.h"
 #include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/recovery/recovery.h"
 
@@ -72,7 +75,7 @@ struct keys_file_context warm__context(const struct server *server, const char *
     const struct config *config = server->config;
     char dir[PATH_MAX];
     uint64_t settings = keyhash_hash(bytes_cstr(io_fs_realpath(server->fs, ".", dir) == ERR_OK ? dir : ""),
-                                     server->gossip != NULL);
+                                     node_id[0] != '\0');
     settings = keyhash_hash(bytes_cstr(node_id), settings);
     if (!config_aof(config)->appendonly) {
         const char *name = config_snapshots(config)->dbfilename;
@@ -139,6 +142,8 @@ const char *warm__check_path(const struct server *server) {
 }
 
 enum err warm_delete(const struct server *server) {
+    if (server->warm->is_dry_run)
+        return ERR_OK;
     enum err e = io_fs_unlink(server->fs, server->warm->path);
     if (e == ERR_OK)
         return atomic_file_sync_parent(server->fs, server->warm->path);
@@ -185,8 +190,8 @@ bool warm_has_only_copy(const struct server *server) {
 void warm_log_discarded(const struct server *server, const char *why) {
     logger_log_detail(&server->logger, LOGLEVEL_WARNING, why,
                       "No warm start: the data comes from the snapshot or the AOF, or the server starts "
-                      "empty. Discarding %s",
-                      server->warm->path);
+                      "empty. %s %s",
+                      server->warm->is_dry_run ? "A start would discard" : "Discarding", server->warm->path);
 }
 
 /* Reads the note, and appends to `text` if something prevents a warm start. `fd` is the keys file, or -1. */
@@ -225,9 +230,19 @@ static bool warm_judge(const struct server *server, char *why, size_t why_size) 
     struct buf text = {0};
     int fd;
     bool is_open = io_fs_open(server->fs, warm->path, O_RDONLY | O_NONBLOCK, 0, &fd) == ERR_OK;
-    warm_find_obstacle(server, is_open ? fd : -1, &text);
+    bool is_unknown = tier_restart_is_unknown(warm->tier) || (is_open && keys_file_is_newer(server->fs, fd));
+    if (!is_unknown)
+        warm_find_obstacle(server, is_open ? fd : -1, &text);
     if (is_open)
         io_fs_close(server->fs, fd);
+    if (is_unknown) { /* I5 */
+        snprintf(why, why_size,
+                 "%.200s cannot be loaded: " NEWER_FILE_REFUSAL
+                 ", and stop it with SHUTDOWN SAVE. Then delete the "
+                 "file. Deleting it now loses all writes that no snapshot or AOF has",
+                 warm->path);
+        return false;
+    }
     warm->is_pending = text.len == 0;
     warm->is_guarded = warm->note.is_only_copy != 0 && warm_guards_data(server->config);
     buf_put_char(&text, '\0');
@@ -259,16 +274,16 @@ static void warm_log_missing(const struct server *server, bool is_cut_short) {
 static bool warm_choose(struct server *server, struct tier_restart *tier, char *why, size_t why_size) {
     struct warm *warm = server->warm;
     warm->tier = tier;
-    bool is_cut_short = io_fs_exists(server->fs, warm->temporary) &&
+    bool is_cut_short = !warm->is_dry_run && io_fs_exists(server->fs, warm->temporary) &&
                         io_fs_unlink(server->fs, warm->temporary) == ERR_OK; /* I3 */
     enum err e = io_fs_stat(server->fs, warm->path, &(struct stat){0});
     bool has_keys = e != ERR_NOTFOUND && e != ERR_NAME_TOO_LONG;
+    if (has_keys && !warm_judge(server, why, why_size))
+        return false;
+    if (warm->is_pending || warm->is_dry_run)
+        return true;
     if (!has_keys)
         warm_log_missing(server, is_cut_short);
-    else if (!warm_judge(server, why, why_size))
-        return false;
-    if (warm->is_pending)
-        return true;
     e = tier_restart_discard(tier, has_keys); /* I1 */
     if (e == ERR_OK && has_keys)
         e = warm_delete(server);
@@ -280,7 +295,37 @@ static bool warm_choose(struct server *server, struct tier_restart *tier, char *
 static bool warm_is_valid_stub(const struct rdb_stub_check *check, const struct entry_stub_fields *fields) {
     const struct warm *warm = CONTAINER_OF(check, const struct warm, stubs);
     return compression_saved_has_method(warm->server, fields->packed.method) &&
-           (fields->location == 0 || tier_restart_has_location(warm->tier, fields->location));
+           (fields->location == 0 || warm->is_dry_run ||
+            tier_restart_has_location(warm->tier, fields->location));
+}
+
+static struct warm *warm_create(struct server *server, const char *node_id) {
+    struct warm *warm = server->warm = mem_zalloc(sizeof *warm);
+    warm->server = server;
+    warm->stubs.is_valid = warm_is_valid_stub;
+    warm->node_id = node_id;
+    warm->lock = -1;
+    warm_set_path(server, NULL);
+    return warm;
+}
+
+bool warm_open_dry(struct server *server, const char *node_id, unsigned shard_count) {
+    struct tier_file_options tier = {.fs = server->fs,
+                                     .dir = config_flash(server->config)->flash_dir,
+                                     .bytes = config_flash(server->config)->flash_size,
+                                     .shard_count = shard_count,
+                                     .db_count = server->shards[0]->engine.db_count};
+    char why[WARM_WHY_MAX];
+    warm_create(server, node_id)->is_dry_run = true;
+    bool may_start = warm_choose(server, NULL, why, sizeof why);
+    warm_set_path(server, tier.dir);
+    if (may_start && tier.dir != NULL)
+        may_start =
+            tier_restart_inspect(server, &(struct tier_restart_context){warm_choose}, &tier, why, sizeof why);
+    server->warm->tier = NULL;
+    if (!may_start)
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s", why);
+    return may_start;
 }
 
 /* A server with a tier also looks beside the snapshot, where a run without one may have left its file (I1). */
@@ -291,12 +336,8 @@ bool warm_open(struct server *server, const char *node_id) {
         "Wait until it has exited, or give each server its own";
     if (server->config->is_sentinel)
         return true;
-    struct warm *warm = server->warm = mem_zalloc(sizeof *warm);
-    warm->server = server;
-    warm->stubs.is_valid = warm_is_valid_stub;
-    warm->node_id = node_id;
+    struct warm *warm = warm_create(server, node_id);
     warm->dir = mem_dup_text(bytes_cstr(config_process(server->config)->dir));
-    warm_set_path(server, NULL);
     if (io_fs_open(server->fs, ".", O_RDONLY | O_DIRECTORY, 0, &warm->lock) != ERR_OK)
         warm->lock = -1;
     bool is_refused = warm_is_shared(server) && tier_dir == NULL && config_restarts_warm(server->config);

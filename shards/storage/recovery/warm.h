@@ -16,7 +16,7 @@ struct server;
 #define WARM_SCRIPTS_FIELD    "basalt-scripts" /* from script_store_save */
 #define WARM_HIT_COUNTS_FIELD "basalt-hit-counts" /* a struct hit_counts */
 
-/* server->warm. It is NULL in a sentinel and in the offline tools. */
+/* server->warm. It is NULL in a sentinel, and in the offline tools except after warm_open_dry. */
 struct warm {
     struct tier_restart *tier;   /* NULL without a flash tier */
     struct rdb_stub_check stubs; /* for loading the keys file */
@@ -25,6 +25,7 @@ struct warm {
     char *dir;                  /* the directive at the start */
     int lock;                   /* the directory of the start, or -1 */
     bool has_left_dir;          /* CONFIG SET has chosen another one */
+    bool is_dry_run;            /* no file may change, and `tier` is NULL after warm_open_dry */
     bool is_pending;            /* from warm_open until warm_finish, if the start is warm */
     bool is_guarded;            /* the pending file has the only copy of data that must not be given up */
     const char *node_id;        /* valid during warm_open */
@@ -42,6 +43,10 @@ bool warm_guards_data(const struct config *config);
  * is the ID in the cluster, or empty. Returns false after logging the reason. */
 bool warm_open(struct server *server, const char *node_id);
 void warm_close(struct server *server);
+
+/* For a dry run (recovery.h): makes the choice of warm_open in a server with `shard_count` shards, but opens no tier,
+ * and locks and changes nothing. */
+bool warm_open_dry(struct server *server, const char *node_id, unsigned shard_count);
 
 /* Releases the directory of the start if it is no longer the working directory. Call it after CONFIG SET. */
 void warm_follow_dir(struct server *server);

@@ -82,6 +82,7 @@ static void *warm_part_main(void *ctx) {
 static void warm_add_fields(struct warm_run *run) {
     struct server *server = run->server;
     struct buf field = {0};
+    rdb_write_add_aux(&run->file, KEYS_FILE_VERSION_FIELD, NUM_TEXT(KEYS_FILE_VERSION));
     if (!config_aof(server->config)->appendonly && run->options->repl_state.len != 0)
         rdb_write_add_aux(&run->file, WARM_REPL_STATE_FIELD, run->options->repl_state);
     script_store_save(server->scripts, &field);
@@ -167,7 +168,7 @@ static struct atomic_file warm_keys_file(const struct server *server) {
 }
 
 /* Unlike a query of the free space, an allocation also meets quotas, permissions and a read-only mount. Keys and values
- * rarely take more in the file than in RAM. */
+ * rarely take more in the file than in RAM. Where space cannot be reserved, only the save shows whether it fits. */
 enum err warm_save_probe(const struct server *server) {
     struct atomic_file keys = warm_keys_file(server);
     enum err e = tier_restart_fault(server->warm->tier);
@@ -178,7 +179,7 @@ enum err warm_save_probe(const struct server *server) {
     if (e == ERR_OK)
         e = io_fs_allocate(keys.fs, keys.fd, MAX_OF(eviction_published_bytes(server), 1));
     atomic_file_close(&keys);
-    return e;
+    return e == ERR_UNSUPPORTED ? ERR_OK : e;
 }
 
 static enum err warm_commit(const struct warm_run *run, struct atomic_file *keys,

@@ -13,7 +13,7 @@ import pytest
 from support import data_types, flash, sample_data, sentinel, slot_migration
 from support.earlier import EARLIER_VERSIONS, earlier_server
 from support.resp import Client, Closed, Error
-from support.server import ServerDied, free_port, program_under_test
+from support.server import free_port, program_under_test
 from support.wait import let_time_pass, wait_until
 
 SETTINGS = ("shards 2", "appendonly yes", "enable-debug-command yes")
@@ -173,14 +173,9 @@ def test_full_syncs_work_between_the_versions(earlier, group, start_load):
 
 
 def test_data_that_is_only_on_flash_survives(earlier, new_server, flash_dir, seed):
-    """The keys file of the earlier version cannot be read. A start refuses it, and the guide's snapshot then carries the data."""
     server = new_server(program=earlier, shards=2, args=flash.SPILL_ALL | flash_dir() | {"enable-debug-command": "yes"})
     samples = samples_known_to(client := server.client(), "", random.Random(seed))
     states = [sample.state(client) for sample in samples]
-    with pytest.raises(ServerDied, match="needs the version of Basalt that wrote it"):
-        upgrade(server)
-    server.program = earlier
-    assert server.start().client()("CONFIG", "SET", "shutdown-on-sigterm", "save") == "OK"
     upgrade(server)
     assert [sample.state(server.client()) for sample in samples] == states
 

@@ -165,5 +165,5 @@ def test_the_units_filter_allows_pinning_and_io_uring(new_server):
     assert info_dict(client("INFO", "server"))["multiplexing_api"] == "io_uring"
     assert "filter denies" not in server.log() and "could not be pinned" not in server.log()
     assert server.terminate() == 0
-    check = [program_under_test(), "--check-config", "/dev/null", "--dir", str(server.data_dir)]  # the unit's ExecStartPre
+    check = [program_under_test(), "--check-settings", "/dev/null", "--dir", str(server.data_dir)]  # the unit's ExecStartPre
     subprocess.run([sys.executable, restricted.__file__, json.dumps({"allow": sorted(allowed)}), *check], check=True)

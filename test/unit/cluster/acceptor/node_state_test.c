@@ -107,6 +107,7 @@ Test(node_state, a_slot_with_any_wrong_or_missing_byte_gives_way_to_the_other) {
     newer.serial++;
     put_slot(&file, 0, &older);
     put_slot(&file, 1, &newer);
+    file.len -= 2 * sizeof(uint64_t); /* the inodes are optional */
     cr_assert(node_state_decode(buf_bytes(&file), BOOT, &loaded) && loaded.serial == newer.serial);
     cr_assert(loaded.role.primary.port == 6380 && loaded.aof.segments[1] == 20);
     for (size_t i = NODE_STATE_SLOT_BYTES; i < file.len; i++) {
@@ -126,6 +127,7 @@ Test(node_state, the_mirror_counts_only_until_the_machine_restarts) {
     mirror.acceptor.record.offset++;
     put_slot(&file, 0, &durable);
     put_slot(&file, NODE_STATE_MIRROR_SLOT, &mirror);
+    file.len -= 2 * sizeof(uint64_t); /* the inodes are optional */
     cr_assert(node_state_decode(buf_bytes(&file), BOOT, &loaded));
     cr_assert(loaded.evidence == NODE_EVIDENCE_MIRROR && loaded.acceptor.record.offset == OFFSET + 1);
     cr_assert(node_state_decode(buf_bytes(&file), BOOT + 1, &loaded));
