@@ -7,7 +7,6 @@
 #include "core/io/io.h"
 #include "core/io/io_cpu_set.h"
 
-
 /* The sending half of a socket that has left its event loop (io_sender.h). */
 struct io_sender {
     const struct io_sender_ops *ops;

@@ -1,7 +1,7 @@
 """Files that each version of Basalt wrote must load in every later one, with any number of shards.
 
 Running this file as a program adds the set of the server under test (docs/RELEASING.md). Beside each file, NAME.txt describes what
-its writer held in memory.
+its writer held in memory. It writes only what the set lacks, so it can also add a kind of file to the set of a released version.
 """
 
 import hashlib
@@ -9,27 +9,35 @@ import itertools
 import os
 import re
 import shutil
+import struct
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from support import data_types, sample_data, sentinel
+from support import data_types, flash, keys_file, sample_data, sentinel, similar_values
 from support.cluster import create_cluster
 from support.fake_primary import FakePrimary
 from support.rdb_bytes import crc64, rdb_file
 from support.resp import Error, info_dict
-from support.server import Server, free_port, tool
+from support.server import Server, ServerDied, free_port, tool
 from support.wait import wait_for_info, wait_until
 
 GOLDEN = Path(__file__).with_name("golden")
 SETS = pytest.mark.parametrize("files", sorted(GOLDEN.glob("[0-9]*")), ids=lambda path: path.name)
 SETS_SINCE_0_2 = pytest.mark.parametrize("files", sorted(path.parent for path in GOLDEN.glob("*/backupdir")), ids=lambda path: path.name)
+SETS_SINCE_0_3 = pytest.mark.parametrize("files", sorted(path.parent for path in GOLDEN.glob("*/cache")), ids=lambda path: path.name)
 SHARDS = pytest.mark.parametrize("shards", [1, 4, 16])
 DEBUG = {"enable-debug-command": "yes"}
 ALWAYS = {"appendonly": "yes", "appendfsync": "always"}
 GROUP = ALWAYS | {"min-replicas-to-ack": 1}
 JOURNAL_BYTES = 8 << 20
+FLASH = DEBUG | {"flash-dir": ".", "flash-spill-all": "yes"}
+CACHE = {"maxmemory": "64mb", "maxmemory-policy": "allkeys-lru"}
+SCRIPT = "return 'kept'"
+PRELOAD = {"preload-file": "rdb:/proc/self/cwd/backup.rdb"}  # the same absolute path in any directory
+SETTINGS = {"maxmemory": "100mb", "maxmemory-policy": "allkeys-lfu", "save": "900 1 60 5000", "notify-keyspace-events": "Ex",
+            "client-output-buffer-limit": "pubsub 1mb 512kb 9", "masterauth": 'a "b"\tc', "latency-tracking-info-percentiles": "50 99.9"}
 
 # For each type of Redis's modules: the commands that write the key %k, and those that read it.
 MODULE_TYPES = {
@@ -62,6 +70,10 @@ TYPES_OF_0_2 = {
 
 def version():
     return re.search(r"basalt_version=(\S+)", tool("--version"))[1]
+
+
+def is_at_least(*numbers):
+    return tuple(map(int, version().split("."))) >= numbers
 
 
 def describe_data(client):
@@ -116,6 +128,10 @@ def describe_users(client):
     """What a user may do by its role and by its own rules."""
     commands = ("GET app:1", "GET other", "SET app:1 1", "SET own 1")
     return [client("AUTH", "report", "secret"), *(f"{command} {not isinstance(client(*command.split()), Error)}" for command in commands)]
+
+
+def describe_settings(client):
+    return [*(repr(client("CONFIG", "GET", name)) for name in SETTINGS), *describe_users(client)]
 
 
 def describe_cluster(client):
@@ -206,7 +222,60 @@ def test_the_checkpoint_ranks_the_data_of_a_member_that_has_crashed_under_0_2(ne
     assert member_record(server.start().client())[2:5] == ["0", "3226701829", "372"]
 
 
+@SETS
+def test_the_replication_position_loads(new_server, files):
+    server = new_server(start=False, args={"appendonly": "yes"})
+    shutil.copytree(files / "appendonlydir", server.data_dir / "appendonlydir")
+    state = (files / "appendonlydir/.appendonly.aof.replication").read_bytes()
+    head_bytes, _, history, start, _, unapplied_bytes = struct.unpack_from("<II40sqqQ", state)
+    end = start + len(state) - 8 - head_bytes - unapplied_bytes
+    fields = info_dict(server.start().client()("INFO", "replication"))
+    assert (fields["master_replid2"], int(fields["second_repl_offset"])) == (history.decode(), end + 1)
+
+
 @SETS_SINCE_0_2
+@pytest.mark.parametrize("shards, args", [(1, CACHE), (4, {}), (16, CACHE)], ids=["1-cache", "4-noeviction", "16-cache"])
+def test_the_keys_file_loads_with_its_flash_file_and_can_be_continued(new_server, flash_dir, files, shards, args):
+    server = new_server(start=False, shards=shards, tier={}, args=FLASH | {"flash-size": "16mb"} | args, data_dir=flash_dir()["flash-dir"])
+    keys_file.unpack(files / "flash", server.data_dir)
+    keys_file.bind_token(server.data_dir)
+    history, *data = expected(files / "flash")
+    assert info_dict(server.start().client()("INFO", "replication"))["master_replid2"] == history
+    assert server.terminate() == 0
+    client = server.start().client()
+    assert int(info_dict(client("INFO", "flash"))["flash_keys"]) > 20 and describe_data(client) == data
+
+
+@SETS_SINCE_0_3
+@SHARDS
+def test_the_keys_file_of_a_cache_loads(new_server, files, shards):
+    server = new_server(start=False, shards=shards, tier={}, args=similar_values.ON | CACHE | {"maxmemory-policy": "allkeys-auto"})
+    keys_file.unpack(files / "cache", server.data_dir)
+    path = server.data_dir / "dump.rdb.keys"
+    keys_file.bind_trailer(path, keys_file.birth_time(path) or path.stat().st_ino)
+    client = server.start().client()
+    assert similar_values.stat(client, "compression_dictionaries") == 1
+    assert client("EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest(), 0) == b"kept"
+    assert describe_data(client) == expected(files / "cache")
+
+
+@SETS_SINCE_0_2
+def test_the_record_of_a_restore_prevents_its_repetition(new_server, files):
+    server = new_server(start=False, args=PRELOAD)
+    for name, copy in ("dump.rdb.preloaded", "dump.rdb.preloaded"), ("dump.rdb", "backup.rdb"), ("dump.rdb", "dump.rdb"):
+        shutil.copy(files / name, server.data_dir / copy)
+    with pytest.raises(ServerDied, match="an earlier start has already restored it"):
+        server.start()
+
+
+@SETS
+def test_the_rewritten_configuration_loads(new_server, files, tmp_path):
+    server = new_server(start=False, config_file=shutil.copy(files / "basalt.conf", tmp_path))
+    server.command = lambda: [server.program, server.config_file, "--port", str(server.port)]
+    assert describe_settings(server.start().client()) == expected(files / "basalt.conf")
+
+
+@SETS
 def test_the_users_and_roles_load(new_server, files):
     assert describe_users(new_server(args={"aclfile": files / "users.acl"}).client()) == expected(files / "users.acl")
 
@@ -393,9 +462,80 @@ def write_users(start, files):
     server = start(start=False)
     (path := server.data_dir / "users.acl").touch()
     client = server.start(args={"aclfile": path}).client()
-    for command in ("SETROLE reader ~app:* +@read", "SETUSER report on >secret role=reader ~own +set", "SAVE"):
+    with_role = ("SETROLE reader ~app:* +@read", "SETUSER report on >secret role=reader ~own +set")
+    for command in (*(with_role if is_at_least(0, 2) else ["SETUSER report on >secret ~app:* +@read ~own +set"]), "SAVE"):
         assert client("ACL", *command.split()) == "OK"
     keep(path, files, describe_users(client))
+
+
+def write_settings(start, files):
+    """The file after CONFIG REWRITE, without the options by which the tests start a server."""
+    server = start(start=False)
+    server.config_file = path = server.data_dir / "basalt.conf"
+    path.write_text("# a comment\nmaxmemory 1gb\n")
+    client = server.start().client()
+    assert all(client("CONFIG", "SET", name, value) == "OK" for name, value in SETTINGS.items())
+    assert client.pipeline("ACL SETUSER report on >secret ~app:* +@read ~own +set", "CONFIG REWRITE") == ["OK"] * 2
+    path.write_text(re.sub(r"(?m)^(dir|port) .*\n", "", path.read_text()))
+    keep(path, files, describe_settings(client))
+
+
+def write_preloaded(start, files):
+    server = start(start=False, args=PRELOAD)
+    shutil.copy(files / "dump.rdb", server.data_dir / "backup.rdb")
+    shutil.copy(server.start().data_dir / "dump.rdb.preloaded", files)
+
+
+def write_keys(client):
+    """Each type and encoding that can leave RAM, and some that cannot, in databases that have been swapped."""
+    run = sample_data.Filler(client)
+    for db in (1, 0):
+        run("SELECT", db)
+        run("MSET", "number", 7, "plain", similar_values.noise(1)[0], "repeated", "abc" * 900, "long key " * 40, "x" * 300)
+        run("SET", "expiring", "y" * 300, "PXAT", 9000000000000)
+        for size, items in (("small", ["a" * 60, "b" * 60, "c" * 60]), ("large", [f"item {i} " * 12 for i in range(30)])):
+            run("RPUSH", f"list:{size}", *items * 3)
+            run("SADD", f"set:{size}", *items)
+            run("ZADD", f"zset:{size}", *(word for pair in enumerate(items) for word in pair))
+            for i in range(3):
+                run("HSET", f"hash:{size}:{i}", *(word for item in items for word in (item, db)))
+        run("SADD", "set:numbers", *range(200))
+        run("XADD", "stream", "1-1", "field", db)
+    run("SWAPDB", 0, 1)
+    run("FUNCTION", "LOAD", sample_data.LIBRARY)
+
+
+def keep_warm_files(server, files, name, paths, description):
+    keys_file.pack([server.data_dir / path for path in paths], files / name)
+    (files / f"{name}.txt").write_text("\n".join(description) + "\n")
+
+
+def write_flash(start, files):
+    """The keys file and the flash file of a primary. From 0.3 on, they also have a split value, and values in zstd's format."""
+    server = start(args=FLASH | {"flash-size": "1mb"}, data_dir=flash.new_directory())
+    server.owns_data_dir = True
+    write_keys(client := server.client())
+    if is_at_least(0, 3):
+        assert client("SET", "split", b"".join(b"%05d" % i * 40 for i in range(500))) == "OK"
+        wait_until(lambda: info_dict(client("INFO", "flash"))["flash_keys"] != "0")
+        assert client("CONFIG", "SET", "compression-enabled", "yes") == "OK"
+        similar_values.write(client, similar_values.records(5))
+    description = describe_data(client)
+    wait_for_info(start(args={"replicaof": ["127.0.0.1", server.port]}).client(), "replication", "master_link_status", "up")
+    history = info_dict(client("INFO", "replication"))["master_replid"]
+    assert server.terminate() == 0
+    assert keys_file.settings_of(server.data_dir) in (server.data_dir / "basalt.flash").read_bytes()[:keys_file.HEADER_BYTES]
+    keep_warm_files(server, files, "flash", ["basalt.keys", "basalt.flash"], [history, *description])
+
+
+def write_cache(start, files):
+    """The keys file of a server without a tier. It has a dictionary, compressed values, a script and the counts of allkeys-auto."""
+    server, client = similar_values.start_compressed(start, CACHE | {"maxmemory-policy": "allkeys-auto", "warm-restart": "yes"})
+    assert client("DEL", *(f"k:{i}" for i in range(10, similar_values.TRAINED))) and client("SCRIPT", "LOAD", SCRIPT)
+    write_keys(client)
+    description = describe_data(client)
+    assert server.terminate() == 0
+    keep_warm_files(server, files, "cache", ["dump.rdb.keys"], description)
 
 
 def write_cluster(start, files):
@@ -406,7 +546,7 @@ def write_cluster(start, files):
     keep(first.server.data_dir / "nodes.conf", files, describe_cluster(first), [port for node in nodes for port in (node.port, node.bus_port)])
 
 
-def write_sentinel(files):
+def write_sentinel(_, files):
     """The group has had one failover."""
     group = sentinel.Deployment()
     try:
@@ -424,24 +564,36 @@ def write_sentinel(files):
         group.stop()
 
 
+# For each writer: a file that shows that it has run, and the first version that has such files.
+WRITERS = {
+    write_data: ("dump.rdb", 0, 1),
+    write_search: ("search", 0, 1),
+    write_skipping: ("skipping", 0, 2),
+    write_crashed: ("crashed", 0, 2),
+    write_member: ("member", 0, 2),
+    write_types: ("types", 0, 1),
+    write_users: ("users.acl", 0, 1),
+    write_settings: ("basalt.conf", 0, 1),
+    write_preloaded: ("dump.rdb.preloaded", 0, 2),
+    write_flash: ("flash", 0, 2),
+    write_cache: ("cache", 0, 3),
+    write_cluster: ("nodes.conf", 0, 1),
+    write_sentinel: ("sentinel.conf", 0, 1),
+}
+
+
 def main():
     files, servers = GOLDEN / version(), []
-    files.mkdir()
+    files.mkdir(exist_ok=True)
 
     def start(start=True, **options):
         servers.append(Server(**options))
         return servers[-1].start() if start else servers[-1]
 
     try:
-        write_data(start, files)
-        write_search(start, files)
-        write_skipping(start, files)
-        write_crashed(start, files)
-        write_member(start, files)
-        write_types(start, files)
-        write_users(start, files)
-        write_cluster(start, files)
-        write_sentinel(files)
+        for write, (name, *first_version) in WRITERS.items():
+            if is_at_least(*first_version) and not (files / name).exists():
+                write(start, files)
     finally:
         for server in servers:
             server.stop()

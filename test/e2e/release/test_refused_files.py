@@ -6,7 +6,6 @@ import tempfile
 from pathlib import Path
 
 import pytest
-
 from support import keys_file
 from support.cluster import Node
 from support.rdb_bytes import crc64
