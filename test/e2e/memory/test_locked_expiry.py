@@ -1,7 +1,6 @@
 """What is due in a key is removed although requests keep the key locked, and the logs have the deletion in its place."""
 
 import pytest
-
 from support.placement import keys_of
 from support.replication import wait_for_replicas
 from support.resp import Push, encode, info_dict

@@ -6,7 +6,6 @@ import contextlib
 import socket
 
 import pytest
-
 from support.cluster import create_cluster
 from support.no_reply import has_no_reply, send_and_confirm
 from support.placement import client_on, keys_of
