@@ -99,6 +99,8 @@ def test_check_config_finds_a_snapshot_that_cannot_be_read(tmp_path):
     """As after `sudo cp`. It does not matter if an AOF is loaded instead."""
     (tmp_path / "dump.rdb").touch(mode=0)
     (tmp_path / "appendonlydir").mkdir()
+    (tmp_path / "appendonlydir/a.1.incr.aof").touch()
+    (tmp_path / "appendonlydir/appendonly.aof.manifest").write_text("file a.1.incr.aof seq 1 type i\n")
     unprivileged = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] * (os.geteuid() == 0)
     for appendonly, code in ("no", 1), ("yes", 0):
         done = subprocess.run([*unprivileged, program_under_test(), "--check-config", "/dev/null", "--dir", tmp_path,

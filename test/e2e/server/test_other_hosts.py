@@ -1,4 +1,4 @@
-"""File systems and kernels that differ from this machine's, imitated by support/other_host.c. Redis 8.12 runs on all of them."""
+"""File systems and kernels that differ from this machine's, imitated by other_host.c. Redis 8.12 runs on all of them."""
 
 import os
 import re
@@ -21,7 +21,7 @@ STATE_FILE = "group-dump.rdb.state"
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory):
-    return build_library(ROOT / "test/support/other_host.c", tmp_path_factory.mktemp("host"))
+    return build_library(Path(__file__).with_name("other_host.c"), tmp_path_factory.mktemp("host"))
 
 
 @pytest.fixture
