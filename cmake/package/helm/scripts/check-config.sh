@@ -5,7 +5,7 @@ config=/run/basalt/check.conf
 umask 077
 if [ "$role" = server ]; then
     configuration >$config
-    exec basalt-server --check-config $config
+    exec basalt-server --check-config $config --preload-file '' # this pod has no volume with that file
 fi
 echo "sentinel monitor $group 127.0.0.1 $server_port $majority" >$config
 configuration >>$config
