@@ -12,6 +12,13 @@
  *
  * On a healthy primary both words are zero, and a question costs a few loads. Nothing is written.
  *
+ * maxmemory is no reason, because asking about it evicts keys (eviction_admit). Permissions, redirections and busy
+ * scripts depend on the user, the slot or the shards of a request, and have their own checks.
+ *
+ * To add a reason, add its enumerator, its cells, and its promise in gate_promise_test.c. No caller needs to change.
+ * Decide whether it stops only new requests, as backpressure does, or also admitted ones that have yet to take their
+ * place in the serial order. A feature that would lose a late write needs the second kind.
+ *
  *   I1  No counter in the server's word overflows into its neighbour or falls below zero.
  *   I2  The gate orders nothing. Work that was let through before a reason closed may still be in flight; a feature
  *       that needs it finished also drains (drain.h) or waits for a replication round. */

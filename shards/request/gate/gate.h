@@ -2,7 +2,7 @@
  *
  * A feature that must stop writes closes the gate for a *reason*, and opens it again later. Code that is about to start
  * work is a *caller*, and asks the gate instead of looking at the features. One table in gate.c has the answer for each
- * pair of reason and caller; README.md shows it.
+ * pair of reason and caller.
  *
  * `flags` are enum command_flag bits. They describe the work that the caller wants to start. `error` may be NULL;
  * otherwise a refusal appends its error line to it, without CR LF. A function that takes a shard needs that shard's

@@ -1,4 +1,4 @@
-"""What the waits of the gate promise to clients (shards/request/gate/README.md).
+"""What the waits of the gate promise to clients (shards/request/gate/gate.c).
 
 gate_promise_test.c covers every reason. These tests go through the features that close the gate."""
 

@@ -1,4 +1,4 @@
-"""Each way to start a write meets each state that refuses writes (shards/request/gate/README.md).
+"""Each way to start a write meets each state that refuses writes (shards/request/gate/gate.c).
 
 The error codes are those of Redis 8.8.0: processCommand in server.c, and scriptVerifyWriteCommandAllow in script.c."""
 

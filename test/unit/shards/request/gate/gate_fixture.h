@@ -70,3 +70,10 @@ static void set_state(enum gate_reason reason, bool is_on) {
     case GATE_REASON_COUNT: break;
     }
 }
+
+/* The verdict of the gate's table while these reasons are in force. */
+static inline enum gate_verdict verdict_of(uint32_t reasons, enum gate_caller caller, uint32_t flags) {
+    if (gate__select(reasons, caller, flags, GATE_WAIT) != 0)
+        return GATE_WAIT;
+    return gate__select(reasons, caller, flags, GATE_REFUSE) != 0 ? GATE_REFUSE : GATE_RUN;
+}

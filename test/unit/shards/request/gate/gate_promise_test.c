@@ -209,12 +209,6 @@ static unsigned allowed_verdicts(enum gate_reason reason, struct work work, stru
     return WAITS | (verdicts & RUNS);
 }
 
-static enum gate_verdict verdict_of(uint32_t reasons, enum gate_caller caller, uint32_t flags) {
-    if (gate__select(reasons, caller, flags, GATE_WAIT) != 0)
-        return GATE_WAIT;
-    return gate__select(reasons, caller, flags, GATE_REFUSE) != 0 ? GATE_REFUSE : GATE_RUN;
-}
-
 static void expect_promise(enum gate_reason promised, uint32_t reasons) {
     for (enum gate_caller caller = 0; caller < GATE_CALLER_COUNT; caller++)
         for (const struct sample *sample = samples; sample < samples + COUNT_OF(samples); sample++) {

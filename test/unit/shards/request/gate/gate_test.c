@@ -1,47 +1,7 @@
-/* gate_test.c: every cell of the gate's table, and the state that closes each reason.
- *
- * The expected table is the one in shards/request/gate/README.md, so run this from the root of the repository. */
+/* gate_test.c: the state that closes each reason, and the errors. gate_promise_test.c checks the table's verdicts. */
 #include "test/unit/shards/request/gate/gate_fixture.h"
 
 TestSuite(gate, .init = begin, .fini = end);
-
-/* ---- the table ---- */
-
-typedef char cell_text[16];
-
-static void read_table(cell_text cells[GATE_REASON_COUNT][GATE_CALLER_COUNT]) {
-    FILE *file = fopen("shards/request/gate/README.md", "r");
-    cr_assert_not_null(file);
-    char line[512];
-    do
-        cr_assert_not_null(fgets(line, sizeof line, file));
-    while (strncmp(line, "| reason |", 10) != 0);
-    cr_assert_not_null(fgets(line, sizeof line, file));
-    for (int reason = 0; reason < GATE_REASON_COUNT; reason++) {
-        cr_assert(fgets(line, sizeof line, file) && line[0] == '|', "row %d is missing", reason);
-        const char *at = strchr(line + 1, '|');
-        for (int caller = 0; caller < GATE_CALLER_COUNT; caller++) {
-            const char *next = strchr(at + 1, '|');
-            cr_assert_not_null(next, "%s", line);
-            snprintf(cells[reason][caller], sizeof(cell_text), "%.*s", (int)(next - at - 2), at + 2);
-            at = next;
-        }
-        cr_assert_eq(at[1], '\n', "%s", line);
-    }
-    cr_assert(fgets(line, sizeof line, file) && line[0] != '|', "a row too many");
-    fclose(file);
-}
-
-static enum gate_verdict verdict_of_cell(const char *cell, uint32_t flags) {
-    if (cell[0] == '\0')
-        return GATE_RUN;
-    bool applies =
-        strchr(cell, '*') || (strpbrk(cell, "WAP") && (flags & CMD_WRITE)) ||
-        (strchr(cell, 'A') && (flags & CMD_MAY_WRITE)) ||
-        (strchr(cell, 'P') && (flags & CMD_MAY_REPLICATE)) || (strchr(cell, 'R') && (flags & CMD_READONLY)) ||
-        (strchr(cell, 'L') && !(flags & CMD_LOADING)) || (strchr(cell, 'S') && !(flags & CMD_STALE));
-    return !applies ? GATE_RUN : cell[0] == 'w' ? GATE_WAIT : GATE_REFUSE;
-}
 
 static const uint32_t flag_list[] = {CMD_WRITE,    CMD_MAY_WRITE, CMD_MAY_REPLICATE,
                                      CMD_READONLY, CMD_LOADING,   CMD_STALE};
@@ -54,28 +14,10 @@ static uint32_t flags_of(unsigned set) {
     return flags;
 }
 
-Test(gate, every_cell_is_as_documented_for_every_set_of_flags) {
-    static cell_text cells[GATE_REASON_COUNT][GATE_CALLER_COUNT];
-    read_table(cells);
-    for (enum gate_reason reason = 0; reason < GATE_REASON_COUNT; reason++)
-        for (enum gate_caller caller = 0; caller < GATE_CALLER_COUNT; caller++)
-            for (unsigned set = 0; set < FLAG_SETS; set++) {
-                enum gate_verdict wanted = verdict_of_cell(cells[reason][caller], flags_of(set));
-                bool waits = gate__select(GATE_BIT(reason), caller, flags_of(set), GATE_WAIT) != 0;
-                bool fails = gate__select(GATE_BIT(reason), caller, flags_of(set), GATE_REFUSE) != 0;
-                if (waits != (wanted == GATE_WAIT) || fails != (wanted == GATE_REFUSE))
-                    cr_assert_fail("reason %d, caller %d, flag set %u", reason, caller, set);
-            }
-}
-
-/* ---- the state ---- */
-
-static void assert_verdicts(cell_text *row, cell_text *other_row) {
+static void assert_verdicts(uint32_t reasons) {
     for (enum gate_caller caller = 0; caller < GATE_CALLER_COUNT; caller++)
         for (unsigned set = 0; set < FLAG_SETS; set++) {
-            enum gate_verdict wanted = verdict_of_cell(row[caller], flags_of(set));
-            if (wanted == GATE_RUN)
-                wanted = verdict_of_cell(other_row[caller], flags_of(set));
+            enum gate_verdict wanted = verdict_of(reasons, caller, flags_of(set));
             struct buf error = {0};
             if (gate_check(shard, caller, flags_of(set), &error) != wanted ||
                 (error.len != 0) != (wanted == GATE_REFUSE) ||
@@ -86,8 +28,6 @@ static void assert_verdicts(cell_text *row, cell_text *other_row) {
 }
 
 Test(gate, each_state_gives_the_verdicts_of_its_row) {
-    static cell_text cells[GATE_REASON_COUNT][GATE_CALLER_COUNT];
-    read_table(cells);
     uint32_t of_role =
         GATE_BIT(GATE_DEMOTED) | GATE_BIT(GATE_REPLICA) | GATE_BIT(GATE_STALE) | GATE_BIT(GATE_READ_ONLY);
     for (enum gate_reason reason = 0; reason < GATE_REASON_COUNT; reason++) {
@@ -99,7 +39,7 @@ Test(gate, each_state_gives_the_verdicts_of_its_row) {
         cr_assert_eq(gate__find_reasons(shard), GATE_BIT(reason) | GATE_BIT(implied), "reason %d", reason);
         cr_assert_eq(gate_is_open(shard), (GATE_BIT(reason) & of_role) != 0, "reason %d", reason);
         cr_assert_eq(gate_stops_lazy_expiry(shard), (GATE_BIT(reason) & GATE_CLIENT_PAUSES) != 0);
-        assert_verdicts(cells[reason], cells[implied]);
+        assert_verdicts(GATE_BIT(reason) | GATE_BIT(implied));
         set_state(reason, false);
         cr_assert(gate_is_open(shard) && gate__find_reasons(shard) == 0, "reason %d", reason);
     }
