@@ -1,10 +1,38 @@
-/* node_state.h: the one record of what a data node is, and which data it has (docs/design/failover.md). Pure functions.
+/* node_state.h: the one record of what a data node is, and which data it has. Pure functions.
  *
  * The record has the node's role, its identity and promise, its membership, and its claim. A claim is true only of
  * certain data, so the record also names that data. node_state_judge compares this with what a start has loaded.
  *
  * The file has three slots. The first two are written in turn and fsynced, so a power cut tears only the one on which
- * nothing relies yet. The third, the *mirror*, is never fsynced. docs/internals/FORMATS.md has the layout of a slot. */
+ * nothing relies yet. The third, the *mirror*, is never fsynced.
+ *
+ * A slot is padded with zeros. Numbers have 8 bytes and are little-endian; a text is a length of 4 bytes, and that
+ * many.
+ *
+ *     0  "BASALTN1"; the last character is the version
+ *     8  serial; its lowest bit selects slot 0 or 1
+ *    16  the identity of the file itself, by which a start recognizes a copy; 0: unknown
+ *    24  the identity of the machine's boot; 0: unknown
+ *    32  a hash of the primary's address when the node last followed its group; 0: it has led it
+ *    40  a hash of the cluster's shard ID; 0: no cluster
+ *    48  the node's own min-replicas-to-ack
+ *    56  what backs the claim after a crash: 0 nothing, 1 the mirror, 2 the AOF on the disk
+ *    64  the node's port; 0: the slot has no role
+ *    72  a hash of the configured `replicaof` that the role overrides; a changed setting wins
+ *    80  the replication offset of a clean stop
+ *    88  the identity of the AOF: of its directory and its name
+ *    96  the number of segments, and for each its end: the generation times 2^36, plus the sequence number
+ *        three texts: the replication ID of a clean stop, the primary's host:port if it has one, and the record
+ *        the CRC-64 of the slot up to here
+ *        since 0.3.1, the inode numbers of the file and of the AOF
+ *
+ * The record is ID-PROMISED-TERM-VERSION-OFFSET-NEEDED-SETTLED[-MEMBER...],GROUP[,ADDRESS...], in decimal, as in INFO's
+ * field `acceptor`. The first SETTLED members are settled. With TERM 0 there is no claim, and VERSION and OFFSET only
+ * estimate the data's term and offset. Without members, VERSION is the term that a newcomer follows, and OFFSET is 1 if
+ * that term is confirmed.
+ *
+ * A start keeps the claim if the loaded data has the position of the clean stop, or if the claim is backed and the AOF
+ * reaches all ends. The mirror counts only if the slot refers to it, and it has the same ID and the current boot. */
 #pragma once
 
 #include "cluster/acceptor/acceptor.h"

@@ -1,6 +1,6 @@
 /* repl_received.h: the frames in which a replica's AOF keeps what it has received.
  *
- * An *input frame* is of type SEGMENT_RECEIVED; docs/internals/FORMATS.md has the layout. There are three kinds:
+ * An *input frame* is of type SEGMENT_RECEIVED; repl_received.c has the layout. There are three kinds:
  *
  *   link      in segment 0: how far the replica has confirmed the stream, and the commands that have arrived since
  *   records   in the segment of a shard stream's host: the records that have arrived on that stream

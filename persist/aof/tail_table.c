@@ -14,7 +14,7 @@
  * common epoch marker.
  *
  * I1 also fails in a copy of the live files. The frame numbers cannot tell a copy from a power loss, so each entry also
- * records the identity of the table's file, which a power loss preserves and a copy does not (docs/design/aof.md). */
+ * records the identity of the table's file, which a power loss preserves and a copy does not. */
 #include "persist/aof/tail_table.h"
 
 #include "core/io/io_fs.h"

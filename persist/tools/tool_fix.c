@@ -328,7 +328,7 @@ static bool fix_keep_tails(const struct fix *fix) {
 }
 
 /* A replica logs each write before it applies it, so the next start would find dropped writes in the input frames that
- * are kept (docs/design/replication.md). After a process crash they still match the data, and a repair drops only what
+ * are kept. After a process crash they still match the data, and a repair drops only what
  * a start would. */
 static bool fix_drop_input_frames(const struct fix *fix) {
     const struct manifest_generation *g = fix_generation(fix);

@@ -235,8 +235,7 @@ static int main_run(struct config *config, int argc, char **argv) {
 out:
     buf_deinit(&notes);
     command_names_free(names);
-    /* The systemd unit restarts a server that exits with 1 while it runs, but must not repeat a failed start
-     * (docs/design/packaging.md). */
+    /* The systemd unit restarts a server that exits with 1 while it runs, but must not repeat a failed start. */
     return code != 0 && process_supervisor(config) == SUPERVISED_SYSTEMD ? EX_UNAVAILABLE : code;
 }
 

@@ -1,4 +1,4 @@
-"""Rules that keep the flash tier behind its seam (docs/design/flash.md), run by rules.py. Each yields (path, line, message)."""
+"""Rules that keep the flash tier behind its seam, run by rules.py. Each yields (path, line, message)."""
 
 import re
 

@@ -1,5 +1,5 @@
 /* gossip_host.h: runs the cluster state machine (cluster/gossip) on the bus thread, and applies its decisions to the
- * shards (docs/design/cluster.md). gossip_internal.h explains how. A function that takes a server or a shard requires
+ * shards. gossip_internal.h explains how. A function that takes a server or a shard requires
  * cluster mode (server->gossip), unless it says otherwise. */
 #pragma once
 

@@ -202,8 +202,8 @@ static void describe_indexes(struct shard *shard, void *commands) {
         search_definitions_describe(d, put_definition, &(struct resp_out){.buf = commands, .proto = 2});
 }
 
-/* Replaces describe_indexes for a Basalt destination. That node gets all later changes directly
- * (docs/design/search.md), but it may have joined a moment ago, and is perhaps about to take the last slots of the only
+/* Replaces describe_indexes for a Basalt destination. That node gets all later changes directly,
+ * but it may have joined a moment ago, and is perhaps about to take the last slots of the only
  * node that has the definitions. */
 static void offer_indexes(struct shard *shard, void *commands) {
     struct search_state state = search_definitions_state(&shard->engine);

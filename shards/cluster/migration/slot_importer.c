@@ -1,5 +1,5 @@
 /* slot_importer.c: the destination's side of a slot migration. It connects to the source and runs the commands that it
- * receives, as a replica does (docs/design/replication.md).
+ * receives, as a replica does.
  *
  * These commands are ordinary writes for this node's AOF and replicas. Their replies follow the AOF write, and the
  * slots are claimed only after the last reply. So a restart after the claim would find the keys.

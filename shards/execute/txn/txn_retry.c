@@ -1,7 +1,16 @@
 /* txn_retry.c: rolls back a failed attempt and starts the next.
  *
  * A request is not retried for ever. Its failures are counted, unless it has given way to older borrowers (loan.h) or
- * to the gate. A blocking command fails again only after another client has been served. */
+ * to the gate. A blocking command fails again only after another client has been served.
+ *
+ * After its second recall, a borrower's keys are lent to it as if it had declared them, and that cannot be recalled.
+ * This third run needs all the names, so the second *puts off* a recall: it keeps its loans, runs to its end, and is
+ * rolled back only then. In cluster mode and after WATCH, every retry borrows. A retry gets the random numbers of the
+ * failed attempt; with new ones, a script that picks a random key would favour those that it already has.
+ *
+ * A request stops all shards if it calls a command on all keys, if it is an EXEC that a rollback cannot undo, if it has
+ * failed too often or too late, if it needs too many keys or too large an undo log, or if one of its keys is in a slot
+ * that is being migrated key by key. */
 #include "shards/execute/txn/txn_retry.h"
 
 #include "core/base/mem.h"

@@ -1,5 +1,4 @@
-/* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more
- * (docs/design/scripts.md).
+/* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more.
  *
  *   attempt                                       fails if                     retry
  *   a script, or an EXEC with one, on its keys    it needs another shard       as a borrower (txn_borrow.h)

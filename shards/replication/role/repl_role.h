@@ -1,4 +1,4 @@
-/* repl_role.h: the server's role, and how it changes (docs/design/replication.md). Thread: the holder of shard 0's
+/* repl_role.h: the server's role, and how it changes. Thread: the holder of shard 0's
  * baton.
  *
  * Commands only record the wanted role. repl_role__run, on shard 0's own thread, then moves towards it. */

@@ -1,4 +1,4 @@
-/* replication.h: the server as a primary and as a replica (docs/design/replication.md); the interface for the layers
+/* replication.h: the server as a primary and as a replica; the interface for the layers
  * above.
  *
  *   every shard   effects -> repl_log --(repl_round.c)--> shard 0: backlog, replicas (repl_primary.c, repl_sync.c)

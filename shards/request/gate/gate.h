@@ -98,8 +98,7 @@ bool gate_disconnects(const struct shard *shard, uint32_t flags);
 
 /* True if the call is a write of Redis 8.12 that repl-feature-level forbids, or that an online replica or the
  * destination of a slot migration cannot apply. This is not a reason, because it must leave the fast path open for
- * other commands. A write that is in flight when such a reader attaches disconnects that reader instead
- * (docs/design/eviction.md). */
+ * other commands. A write that is in flight when such a reader attaches disconnects that reader instead. */
 bool gate_refuses_for_readers(const struct shard *shard, const struct command *command, int argc,
                               const struct bytes *argv, struct buf *error);
 

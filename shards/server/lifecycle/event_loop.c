@@ -238,8 +238,7 @@ static void event_loop_run_inbox(struct shard *shard) {
     commit_check_alarm(shard, received_ns);
     uint64_t number = effect_log_is_on(shard) ? stamp_clock_read(&shard->server->stamp_clock) : 0;
     shard_run_inbox(shard);
-    effect_log_advance(shard, number,
-                       received_ns); /* the position of the local fast path (docs/design/replication.md) */
+    effect_log_advance(shard, number, received_ns); /* the position of the local fast path */
     client_pause_check(shard);
     blocking_tick(shard);
     accept_open_pending(shard);

@@ -1,7 +1,7 @@
 /* aof_rewrite.h: AOF rewrite (BGREWRITEAOF), without fork.
  *
- * The AOF rotates to a new generation of segments, and a snapshot taken at the rotation point becomes its base
- * (docs/internals/FORMATS.md, "Rewriting"). At every step the files in the manifest hold the whole data set.
+ * The AOF rotates to a new generation of segments, and a snapshot taken at the rotation point becomes its base.
+ * At every step the files in the manifest hold the whole data set.
  *
  * A *generation* is a set of segments, one per shard. The *manifest* is the file that lists the base and the
  * generations that recovery must load.

@@ -30,8 +30,7 @@ static void run_open(struct background_io *bg_io) {
 }
 
 /* True if the final save must leave the existing snapshot alone. An operator may copy a snapshot into the directory of
- * a server that a package has just started, and restart it. That server is empty, so it must not overwrite the file
- * (docs/design/loading.md). */
+ * a server that a package has just started, and restart it. That server is empty, so it must not overwrite the file. */
 static bool must_leave_file(const struct rdb_save_run *run) {
     return run->fault == ERR_OK && run->snapshot.is_final && run->dirty == 0 &&
            atomic_load(&run->snapshot.keys) == 0 && snapshot_path_is_foreign(&run->names);

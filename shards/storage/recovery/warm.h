@@ -1,4 +1,4 @@
-/* warm.h: decides whether a start continues from the *keys file* of the last shutdown (docs/design/warm-restart.md).
+/* warm.h: decides whether a start continues from the *keys file* of the last shutdown.
  *
  * warm_save.h writes that file, and recovery_warm.c loads it. A flash tier takes part through tier_restart.h.
  * Functions that use files block. One thread at a time. */

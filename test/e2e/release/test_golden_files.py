@@ -1,6 +1,6 @@
 """Files that each version of Basalt wrote must load in every later one, with any number of shards.
 
-Running this file as a program adds the set of the server under test (docs/RELEASING.md). Beside each file, NAME.txt describes what
+Running this file as a program adds the set of the server under test (docs/CONTRIBUTING.md). Beside each file, NAME.txt describes what
 its writer held in memory. It writes only what the set lacks, so it can also add a kind of file to the set of a released version.
 """
 
@@ -154,7 +154,7 @@ def expected(path):
 
 
 def test_this_version_has_a_set():
-    assert (GOLDEN / version()).is_dir(), "see docs/RELEASING.md"
+    assert (GOLDEN / version()).is_dir(), "see docs/CONTRIBUTING.md"
 
 
 @SETS
