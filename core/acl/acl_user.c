@@ -228,9 +228,7 @@ void acl_user_set_password(struct acl_user *user, struct bytes password) {
     add_password(user, &digest);
 }
 
-bool acl_user_authenticate(const struct acl_user *user, struct bytes password) {
-    if (!user->is_on || user->is_nopass)
-        return user->is_on;
+bool acl_user_has_password(const struct acl_user *user, struct bytes password) {
     struct acl_password given;
     bool is_match = false;
     sha256_hex(password, given.hex);
@@ -238,6 +236,10 @@ bool acl_user_authenticate(const struct acl_user *user, struct bytes password) {
         is_match |= bytes_equal_secret(bytes_of(given.hex, sizeof given.hex),
                                        bytes_of(user->passwords[i].hex, sizeof given.hex));
     return is_match;
+}
+
+bool acl_user_authenticate(const struct acl_user *user, struct bytes password) {
+    return user->is_on && (user->is_nopass || acl_user_has_password(user, password));
 }
 
 /* ---- roles ---- */

@@ -78,7 +78,10 @@ void acl_user_set_password(struct acl_user *user, struct bytes password);
 /* Computes the derived fields. The user must not be modified afterwards. */
 void acl_user_seal(struct acl_user *user);
 
-/* True if the user is enabled and accepts this password. Hashes are compared in constant time. */
+/* True if this is one of the user's passwords. Hashes are compared in constant time. */
+bool acl_user_has_password(const struct acl_user *user, struct bytes password);
+
+/* True if the user is enabled and accepts this password. */
 bool acl_user_authenticate(const struct acl_user *user, struct bytes password);
 
 static inline struct bytes acl_user_name(const struct acl_user *user) {

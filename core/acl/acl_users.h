@@ -80,3 +80,9 @@ void acl_users_print(const struct acl_users *users, struct buf *text);
  * `path` is used only in messages, and rules->table is not used. */
 struct acl_users *acl_users_read(struct bytes text, const char *path, const struct acl_rules *rules,
                                  const struct acl_users *before, struct buf *errors_out);
+
+/* For a text that acl_users_read accepts: appends a line for each line of the text that looks mistyped. */
+void acl_users_put_doubts(struct bytes text, const char *path, struct buf *warnings_out);
+
+/* Returns the number of the line that declares a user, or 0 if there is none. */
+unsigned acl_users_find_line(struct bytes text, struct bytes name);

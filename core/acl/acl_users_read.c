@@ -3,10 +3,13 @@
  * of the lines does not matter.
  *
  * As in Redis, all errors are collected into one message. Every unknown command is reported. Of the other invalid
- * rules, only the first on each line is reported, without its text, which may be a password. */
+ * rules, only the first on each line is reported, without its text, which may be a password.
+ *
+ * The format has no quotes. A line with a character that only looks like a space or a quote is refused, unless ACL SAVE
+ * may have written it: names and patterns can have such characters. */
 #include "core/acl/acl_rule_iter.h"
 #include "core/acl/acl_users.h"
-#include "core/base/mem.h"
+#include "core/base/text/text_lines.h"
 
 /* Parser state. */
 struct parser {
@@ -19,26 +22,58 @@ struct parser {
     struct buf *errors;
 };
 
-static struct bytes trim(struct bytes text) {
-    static const char blanks[] = " \t\r\n";
-    while (text.len && memchr(blanks, text.ptr[0], 4))
-        text = bytes_of(text.ptr + 1, text.len - 1);
-    while (text.len && memchr(blanks, text.ptr[text.len - 1], 4))
-        text.len--;
-    return text;
+struct words DYNARRAY(struct bytes);
+
+/* Splits the next line that has content. Returns false at the end of the text. */
+static bool next_words(struct text_lines *lines, struct words *words) {
+    struct bytes line;
+    do {
+        if (!text_lines_next(lines, &line))
+            return false;
+    } while (!text_lines_has_content(line));
+    words->count = 0;
+    DYNARRAY_PUSH(words, text_lines_take_word(&line));
+    /* ACL SAVE writes the user whose name is empty as "user  on ..." or "user  off ...". */
+    struct bytes rest = line, second = text_lines_take_word(&rest);
+    bool is_flag = bytes_equal(second, BYTES_LIT("on")) || bytes_equal(second, BYTES_LIT("off"));
+    if (is_flag && bytes_equal(bytes_of(line.ptr, (size_t)(second.ptr - line.ptr)), BYTES_LIT("  ")))
+        DYNARRAY_PUSH(words, BYTES_LIT(""));
+    for (struct bytes word; (word = text_lines_take_word(&line)).len != 0;)
+        DYNARRAY_PUSH(words, word);
+    return true;
 }
 
-/* Splits at every space. Consecutive spaces yield empty tokens, which are ignored as rules. */
-static size_t split_spaces(struct bytes line, struct bytes *args) {
-    size_t count = 0;
-    size_t begin = 0;
-    for (size_t i = 0; i <= line.len; i++) {
-        if (i < line.len && line.ptr[i] != ' ')
-            continue;
-        args[count++] = bytes_of(line.ptr + begin, i - begin);
-        begin = i + 1;
+static enum acl_kind kind_of(const struct words *words) {
+    return bytes_is_word(words->items[0], acl_kind_word(ACL_ROLE)) ? ACL_ROLE : ACL_USER;
+}
+
+/* Every user that ACL SAVE writes has one of these two flags. */
+static bool may_be_saved(const struct words *words) {
+    for (size_t i = 2; i < words->count; i++)
+        if (bytes_is_word(words->items[i], "sanitize-payload") ||
+            bytes_is_word(words->items[i], "skip-sanitize-payload"))
+            return true;
+    return kind_of(words) == ACL_ROLE;
+}
+
+/* Returns the reason why a line is refused as mistyped, or NULL. */
+static const char *find_mistake(const struct words *words) {
+    enum {
+        HASH_BYTES_MIN = 32
+    }; /* a shorter word that starts with '#' is not an attempt at a password hash */
+    bool is_typed = !may_be_saved(words);
+    for (size_t i = 0; i < words->count; i++) {
+        struct bytes word = words->items[i];
+        if (i >= 2 && word.ptr[0] == '#' && word.len < HASH_BYTES_MIN)
+            return TEXT_LINES_TRAILING_COMMENT;
+        /* Only a name, a pattern or the first argument of a command can be any text. */
+        bool is_free_text = i == 1 || (i >= 2 && (strchr("~%&(", word.ptr[0]) != NULL ||
+                                                  (word.ptr[0] == '+' && memchr(word.ptr, '|', word.len))));
+        const char *lookalike = text_lines_find_lookalike(word);
+        if (lookalike != NULL && (is_typed || !is_free_text))
+            return lookalike;
     }
-    return count;
+    return NULL;
 }
 
 static void apply(const struct parser *r, struct acl_user *user, const struct bytes *args, size_t count) {
@@ -47,7 +82,6 @@ static void apply(const struct parser *r, struct acl_user *user, const struct by
     bool has_reported = false;
     acl_rule_iter_init(&it, args, count);
     while (acl_rule_iter_next(&it, &rule)) {
-        rule = trim(rule);
         enum acl_error error = acl_user_apply(user, &r->rules, rule);
         if (error == ACL_ERROR_COMMAND) {
             buf_printf(r->errors, "%s:%u: Error in applying operation '%.*s': %s. ", r->path, r->line,
@@ -61,15 +95,13 @@ static void apply(const struct parser *r, struct acl_user *user, const struct by
 }
 
 static void read_user(const struct parser *r, const struct bytes *args, size_t count) {
-    if (r->kind != (bytes_equal(args[0], BYTES_LIT("role")) ? ACL_ROLE : ACL_USER))
-        return;
     struct bytes name = count >= 2 ? args[1] : BYTES_NONE;
     const char *why = acl_name_check(r->kind, name);
     if (r->kind == ACL_ROLE && why != NULL) {
         buf_printf(r->errors, "%s:%u: invalid role name: %s. ", r->path, r->line, why);
         return;
     }
-    if (count < 2 || !bytes_equal(args[0], bytes_cstr(acl_kind_word(r->kind)))) {
+    if (count < 2 || !bytes_is_word(args[0], acl_kind_word(r->kind))) {
         buf_printf(r->errors, "%s:%u should start with user keyword followed by the username. ", r->path,
                    r->line);
         return;
@@ -96,17 +128,19 @@ static void read_user(const struct parser *r, const struct bytes *args, size_t c
 }
 
 static void read_lines(struct parser *r, struct bytes text) {
-    struct bytes *args = mem_alloc((text.len + 1) * sizeof *args);
-    r->line = 1;
-    for (size_t begin = 0; begin < text.len; r->line++) {
-        const char *newline = memchr(text.ptr + begin, '\n', text.len - begin);
-        size_t len = newline ? (size_t)(newline - text.ptr) - begin : text.len - begin;
-        struct bytes line = trim(bytes_of(text.ptr + begin, len));
-        begin += len + 1;
-        if (line.len && line.ptr[0] != '#')
-            read_user(r, args, split_spaces(line, args));
+    struct text_lines lines = {.rest = text};
+    struct words words = {0};
+    while (next_words(&lines, &words)) {
+        if (kind_of(&words) != r->kind)
+            continue;
+        r->line = lines.number;
+        const char *mistake = find_mistake(&words);
+        if (mistake != NULL)
+            buf_printf(r->errors, "%s:%u: %s. ", r->path, r->line, mistake);
+        else
+            read_user(r, words.items, words.count);
     }
-    mem_free(args);
+    DYNARRAY_DEINIT(&words);
 }
 
 struct acl_users *acl_users_read(struct bytes text, const char *path, const struct acl_rules *rules,
@@ -115,7 +149,10 @@ struct acl_users *acl_users_read(struct bytes text, const char *path, const stru
     struct parser r = {.users = users, .before = before, .rules = *rules, .path = path, .errors = errors_out};
     r.rules.table = users;
     size_t errors_before = errors_out->len;
-    for (r.kind = 0; r.kind < ACL_KIND_COUNT; r.kind++)
+    const char *unreadable = text_lines_check_encoding(text, &r.line);
+    if (unreadable != NULL)
+        buf_printf(errors_out, "%s:%u: %s. ", path, r.line, unreadable);
+    for (r.kind = 0; unreadable == NULL && r.kind < ACL_KIND_COUNT; r.kind++)
         read_lines(&r, text);
     if (errors_out->len != errors_before) {
         acl_users_free(users);
@@ -123,4 +160,27 @@ struct acl_users *acl_users_read(struct bytes text, const char *path, const stru
     }
     acl_users_put_default(users, rules, before ? acl_users_default(before)->id : 0);
     return users;
+}
+
+void acl_users_put_doubts(struct bytes text, const char *path, struct buf *warnings_out) {
+    struct text_lines lines = {.rest = text};
+    struct words words = {0};
+    while (next_words(&lines, &words)) {
+        const char *lookalike = NULL;
+        for (size_t i = 0; i < words.count && lookalike == NULL; i++)
+            lookalike = text_lines_find_lookalike(words.items[i]);
+        if (lookalike != NULL)
+            buf_printf(warnings_out, "%s:%u: %s, unless it is meant.\n", path, lines.number, lookalike);
+    }
+    DYNARRAY_DEINIT(&words);
+}
+
+unsigned acl_users_find_line(struct bytes text, struct bytes name) {
+    struct text_lines lines = {.rest = text};
+    struct words words = {0};
+    bool is_found = false;
+    while (!is_found && next_words(&lines, &words))
+        is_found = kind_of(&words) == ACL_USER && words.count >= 2 && bytes_equal(words.items[1], name);
+    DYNARRAY_DEINIT(&words);
+    return is_found ? lines.number : 0;
 }

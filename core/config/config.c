@@ -55,6 +55,8 @@ void config_deinit(struct config *cfg) {
     config_lines_clear(&cfg->sentinel_lines);
     mem_free(cfg->start_dir);
     mem_free(cfg->overrides);
+    mem_free(cfg->default_user_place);
+    mem_free(cfg->doubts);
     mem_free(cfg->config_file);
     memset(cfg, 0, sizeof(*cfg));
 }
@@ -156,6 +158,8 @@ bool config_print_note(const struct config *cfg, unsigned id, struct buf *line_o
 }
 
 void config_print_notes(const struct config *cfg, struct buf *lines_out) {
+    if (cfg->doubts != NULL)
+        buf_put_bytes(lines_out, bytes_cstr(cfg->doubts));
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
         if (config_print_note(cfg, id, lines_out))
             buf_put_char(lines_out, '\n');

@@ -102,6 +102,7 @@ enum config_finding {
     CONFIG_FINDING_ERROR,
     CONFIG_FINDING_IGNORED,
     CONFIG_FINDING_DIFFERENT, /* the directive behaves differently from Redis's */
+    CONFIG_FINDING_WARNING,   /* the line is accepted, but looks mistyped */
     CONFIG_FINDING_KINDS
 };
 
@@ -159,6 +160,7 @@ bool config_put(struct config *cfg, unsigned id, struct bytes value, struct buf 
 struct config_scope {
     const struct config_ids *ids; /* NULL: all directives */
     bool has_users;               /* the lines of cfg->acl_lines */
+    bool has_no_password;         /* `default` needs none, so `requirepass` is written as if it were empty */
     bool has_sentinel;            /* the lines of cfg->sentinel_lines */
     bool has_defaults;            /* also write directives that have their default value */
 };
@@ -172,7 +174,7 @@ void config_rewrite(const struct config *cfg, struct config_scope scope, struct 
                     struct buf *text_out);
 
 /* A hash of each directive's lines, which shows whether someone has edited them. The `user` and `role` lines count as
- * lines of `requirepass`, because `user default` overrides it. */
+ * lines of `requirepass`, because both set the password of `default`. */
 struct config_digests {
     uint32_t of[CONFIG_IDS_MAX]; /* by config_digest_index */
 };
@@ -188,6 +190,9 @@ void config_digest_file(const struct config *cfg, struct bytes text, struct conf
  * includes, as they are now, of the standard input and of the command line. Each has at least two words. Skips what it
  * cannot read. Free them with config_lines_clear. */
 void config_find_external(const struct config *cfg, struct bytes text, struct config_lines *lines_out);
+
+/* True if a start with the file contents `text` and the external lines would have a `requirepass`. */
+bool config_requires_password(const struct config *cfg, struct bytes text);
 
 /* ---- directive metadata */
 
@@ -210,7 +215,8 @@ bool config_is_boolean(unsigned id);
 /* True if `text` has the characters of a hostname or IP address, and 1 to 255 of them. */
 bool config_is_host(struct bytes text);
 
-/* Appends a line for the startup log for each directive that has a non-default value but no effect in Basalt. */
+/* Appends the lines for the startup log: cfg->doubts, and one for each directive that has a non-default value but no
+ * effect in Basalt. */
 void config_print_notes(const struct config *cfg, struct buf *lines_out);
 
 /* Appends the line of config_print_notes for one directive, without the newline. Returns false, and appends nothing, if

@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/text/text_lines.h"
 #include "core/config/config_id.h"
 #include "core/config/config_redo.h"
 #include "core/io/io_system.h"
@@ -27,6 +28,7 @@ struct parser {
     bool is_too_deep;
     const struct config_checker *checker; /* NULL: stop at the first error */
     const char *source; /* a path, CONFIG__COMMAND_LINE or CONFIG__STANDARD_INPUT; may be NULL */
+    unsigned line_number;
     /* If set, the parser only follows includes and adds their lines here. It skips errors, and has no `cfg`. */
     struct config_lines *external;
     const char *start_dir; /* the prefix for relative includes; NULL: they start from the working directory */
@@ -37,6 +39,13 @@ static bool read_file(struct parser *parser, const char *path);
 
 static bool is_command_line(const struct parser *parser) {
     return parser->depth == 0 && parser->source && strcmp(parser->source, CONFIG__COMMAND_LINE) == 0;
+}
+
+/* Appends FILE:LINE, or the name of the command line. */
+static void put_place(const struct parser *parser, struct buf *out) {
+    buf_printf(out, "%s", parser->source ? parser->source : "configuration");
+    if (!is_command_line(parser))
+        buf_printf(out, ":%u", parser->line_number);
 }
 
 /* ---- directives outside config.def. On failure `why` has the reason, or is empty if it was already reported. */
@@ -62,7 +71,15 @@ static bool add_sentinel_line(struct parser *parser, const struct config__tokens
 
 static bool add_acl_line(struct parser *parser, const struct config__tokens *tokens,
                          [[maybe_unused]] struct buf *why) {
-    config_lines_add(&parser->cfg->acl_lines, tokens->items, tokens->count);
+    struct config *cfg = parser->cfg;
+    config_lines_add(&cfg->acl_lines, tokens->items, tokens->count);
+    if (!bytes_is_word(tokens->items[0], "user") || !bytes_equal(tokens->items[1], BYTES_LIT("default")))
+        return true;
+    struct buf place = {0};
+    put_place(parser, &place);
+    mem_free(cfg->default_user_place);
+    cfg->default_user_place = mem_dup_text(buf_bytes(&place));
+    buf_deinit(&place);
     return true;
 }
 
@@ -231,27 +248,104 @@ static bool collect_tokens(struct parser *parser, const struct config__tokens *t
     return true;
 }
 
+static void report_finding(const struct parser *parser, enum config_finding kind, struct bytes text) {
+    struct buf place = {0};
+    put_place(parser, &place);
+    buf_put_char(&place, '\0');
+    parser->checker->report(parser->checker->context, kind, place.ptr, text);
+    buf_deinit(&place);
+}
+
+static void report_doubt(const struct parser *parser, const char *why) {
+    enum { DOUBTS_BYTES_MAX = 4096 };
+    struct config *cfg = parser->cfg;
+    if (parser->checker) {
+        report_finding(parser, CONFIG_FINDING_WARNING, bytes_cstr(why));
+        return;
+    }
+    struct bytes earlier = bytes_cstr(cfg->doubts ? cfg->doubts : "");
+    if (earlier.len > DOUBTS_BYTES_MAX)
+        return;
+    struct buf text = {0};
+    buf_put_bytes(&text, earlier);
+    BUF_PUT_LIT(&text, "WARNING ");
+    put_place(parser, &text);
+    buf_printf(&text, ": %s, unless it is meant.\n", why);
+    mem_free(cfg->doubts);
+    cfg->doubts = mem_dup_text(buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static bool apply_unless_mistyped(struct parser *parser, const struct config__tokens *tokens,
+                                  struct buf *why) {
+    struct config__doubt doubt = config__find_doubt(tokens);
+    if (doubt.verdict == CONFIG__DOUBT_REFUSE)
+        return config__reject(why, doubt.why);
+    bool is_done = apply_tokens(parser, tokens, why);
+    if (doubt.why != NULL && why->len != 0)
+        buf_printf(why, "; %s", doubt.why);
+    else if (doubt.verdict == CONFIG__DOUBT_WARN)
+        report_doubt(parser, doubt.why);
+    return is_done;
+}
+
 static bool apply_line(struct parser *parser, struct bytes line, struct buf *why) {
     struct config__tokens tokens;
-    if (!config__tokens_split_quoted(line, &tokens))
-        return config__reject(why, "Unbalanced quotes in configuration line");
-    bool is_done =
-        tokens.count == 0 || (parser->external ? collect_tokens : apply_tokens)(parser, &tokens, why);
+    if (!config__tokens_split_quoted(line, &tokens)) {
+        const char *cause = config__explain_open_quote(line);
+        buf_printf(why, "Unbalanced quotes in configuration line%s%s", cause ? ". " : "", cause ? cause : "");
+        return false;
+    }
+    bool is_done = (parser->external ? collect_tokens : apply_unless_mistyped)(parser, &tokens, why);
     config__tokens_deinit(&tokens);
     return is_done;
 }
 
-static void report(const struct parser *parser, unsigned line_number, struct bytes line, struct bytes why) {
+static bool is_name_character(char c) {
+    return isalnum((unsigned char)c) || c == '-' || c == '_';
+}
+
+/* The first name in a line, which need not be valid. */
+static struct bytes find_name(struct bytes line) {
+    size_t begin = 0;
+    while (begin < line.len && !is_name_character(line.ptr[begin]))
+        begin++;
+    size_t end = begin;
+    while (end < line.len && is_name_character(line.ptr[end]))
+        end++;
+    return bytes_of(line.ptr + begin, end - begin);
+}
+
+/* True if a line with this name may have a password, even if the name is misspelled. */
+static bool may_have_secret(struct bytes name) {
+    const char *nearest = nearest_directive(name);
+    if (nearest == NULL)
+        return false;
+    unsigned id = config_find(bytes_cstr(nearest));
+    if (id != CONFIG_COUNT)
+        return (config__rows[id].flags & CONFIG_SENSITIVE) != 0;
+    return strcmp(nearest, "user") == 0 || strcmp(nearest, "sentinel") == 0;
+}
+
+static void put_quotation(struct bytes line, struct buf *out) {
+    struct bytes name = find_name(line);
+    size_t shown = may_have_secret(name) ? (size_t)(name.ptr + name.len - line.ptr) : line.len;
+    BUF_PUT_LIT(out, ">>> '");
+    buf_put(out, line.ptr, shown);
+    buf_printf(out, "%s'\n", shown < line.len ? " ..." : "");
+}
+
+/* `line` is empty if it cannot be shown. */
+static void report(const struct parser *parser, struct bytes line, struct bytes why) {
     struct buf *out = parser->error_out;
     BUF_PUT_LIT(out, "\n*** FATAL CONFIG FILE ERROR (Basalt) ***\n");
     if (is_command_line(parser))
-        BUF_PUT_LIT(out, "Reading the command line");
+        BUF_PUT_LIT(out, "Reading the command line\n");
     else
-        buf_printf(out, "Reading the configuration file, at line %u%s%s", line_number,
+        buf_printf(out, "Reading the configuration file, at line %u%s%s\n", parser->line_number,
                    parser->source ? " of " : "", parser->source ? parser->source : "");
-    BUF_PUT_LIT(out, "\n>>> '");
-    buf_put_bytes(out, line);
-    BUF_PUT_LIT(out, "'\n");
+    if (line.len != 0)
+        put_quotation(line, out);
     buf_put_bytes(out, why);
     buf_put_char(out, '\n');
 }
@@ -276,47 +370,47 @@ static enum config_finding describe_directive(struct bytes name, struct buf *tex
     return differences[id] ? CONFIG_FINDING_DIFFERENT : CONFIG_FINDING_KINDS;
 }
 
-static void check_line(const struct parser *parser, unsigned number, struct bytes line, struct bytes why) {
-    struct buf place = {0}, text = {0};
+static void check_line(const struct parser *parser, struct bytes line, struct bytes why) {
+    struct buf text = {0};
     struct config__tokens tokens;
     enum config_finding kind = CONFIG_FINDING_ERROR;
-    if (config__tokens_split_quoted(line, &tokens) && tokens.count > 0) {
-        struct bytes name = up_to_equals(tokens.items[0]);
-        buf_printf(&text, "%.*s: ", (int)name.len, name.ptr);
+    if (config__tokens_split_quoted(line, &tokens)) {
+        struct bytes name = find_name(line);
+        buf_printf(&text, "%.*s%s", (int)name.len, name.ptr, name.len ? ": " : "");
         if (why.len == 0)
             kind = describe_directive(tokens.items[0], &text);
     }
     buf_put_bytes(&text, why);
-    buf_printf(&place, "%s", parser->source);
-    if (!is_command_line(parser))
-        buf_printf(&place, ":%u", number);
-    buf_put_char(&place, '\0');
     if (kind != CONFIG_FINDING_KINDS && text.len)
-        parser->checker->report(parser->checker->context, kind, place.ptr, buf_bytes(&text));
+        report_finding(parser, kind, buf_bytes(&text));
     config__tokens_deinit(&tokens);
-    buf_deinit(&place);
     buf_deinit(&text);
 }
 
+static bool check_encoding(struct parser *parser, struct bytes text) {
+    const char *why = text_lines_check_encoding(text, &parser->line_number);
+    if (why != NULL && parser->checker)
+        report_finding(parser, CONFIG_FINDING_ERROR, bytes_cstr(why));
+    else if (why != NULL)
+        report(parser, BYTES_NONE, bytes_cstr(why));
+    return why == NULL;
+}
+
 static bool read_text(struct parser *parser, struct bytes text) {
-    struct buf why;
-    buf_init(&why);
-    bool is_done = true;
-    unsigned number = 0;
-    for (size_t begin = 0; begin < text.len && is_done; number++) {
-        const char *newline = memchr(text.ptr + begin, '\n', text.len - begin);
-        size_t len = newline ? (size_t)(newline - text.ptr) - begin : text.len - begin;
-        struct bytes line = config__trim(bytes_of(text.ptr + begin, len));
-        begin += len + 1;
-        if (line.len == 0 || line.ptr[0] == '#')
+    struct text_lines lines = {.rest = text};
+    struct buf why = {0};
+    bool is_done = check_encoding(parser, text);
+    for (struct bytes line; is_done && text_lines_next(&lines, &line);) {
+        if (!text_lines_has_content(line))
             continue;
+        parser->line_number = lines.number;
+        why.len = 0;
         is_done = apply_line(parser, line, &why) || parser->external != NULL;
         if (parser->checker) {
-            check_line(parser, number + 1, line, buf_bytes(&why));
-            why.len = 0;
+            check_line(parser, line, buf_bytes(&why));
             is_done = true;
         } else if (!is_done && why.len) {
-            report(parser, number + 1, line, buf_bytes(&why));
+            report(parser, line, buf_bytes(&why));
         }
     }
     buf_deinit(&why);
@@ -353,7 +447,7 @@ static bool read_file(struct parser *parser, const char *path) {
         parser->is_too_deep |= inner.is_too_deep;
     } else if (parser->checker) {
         parser->checker->report(parser->checker->context, CONFIG_FINDING_ERROR, path,
-                                config__trim(buf_bytes(parser->error_out)));
+                                text_lines_trim(buf_bytes(parser->error_out)));
         parser->error_out->len = 0;
     }
     buf_deinit(&text);
@@ -373,14 +467,32 @@ bool config_load_file(struct config *cfg, const char *path, struct buf *error_ou
     return read_file(&parser, path);
 }
 
-void config_find_external(const struct config *cfg, struct bytes text, struct config_lines *lines_out) {
+/* Gives the external lines, in the order of a start. If `depth` is not 0, those of `text` count as external. */
+static void collect_lines(const struct config *cfg, struct bytes text, int depth,
+                          struct config_lines *lines_out) {
     struct buf error = {0};
-    struct parser parser = {.error_out = &error, .external = lines_out, .start_dir = cfg->start_dir};
+    struct parser parser = {
+        .error_out = &error, .depth = depth, .external = lines_out, .start_dir = cfg->start_dir};
     *lines_out = (struct config_lines){0};
     (void)read_text(&parser, text);
     parser.depth++;
     (void)read_text(&parser, bytes_cstr(cfg->overrides ? cfg->overrides : ""));
     buf_deinit(&error);
+}
+
+void config_find_external(const struct config *cfg, struct bytes text, struct config_lines *lines_out) {
+    collect_lines(cfg, text, 0, lines_out);
+}
+
+bool config_requires_password(const struct config *cfg, struct bytes text) {
+    struct config_lines lines;
+    bool is_required = false;
+    collect_lines(cfg, text, 1, &lines);
+    for (size_t i = 0; i < lines.count; i++)
+        if (config_find(bytes_cstr(lines.items[i].items[0])) == CONFIG_requirepass)
+            is_required = lines.items[i].items[1][0] != '\0';
+    config_lines_clear(&lines);
+    return is_required;
 }
 
 void config__check_file(struct config *cfg, const char *path, const struct config_checker *checker) {

@@ -18,6 +18,8 @@ static inline bool config__reject(struct buf *error_out, const char *why) {
 struct config__tokens {
     struct DYNARRAY(struct bytes);
     char *storage;
+    struct DYNARRAY(
+        struct bytes) unquoted; /* config__tokens_split_quoted: each token up to its opening quote */
 };
 
 /* Splits at whitespace and removes quotes. "..." supports \n \r \t \b \a \xHH and a backslash before any other byte;
@@ -33,8 +35,26 @@ void config__tokens_deinit(struct config__tokens *tokens);
 /* Appends a number of bytes with the largest unit that divides it: 100mb, 1536kb, 7. */
 void config__put_memory(struct buf *out, uint64_t bytes);
 
-/* Returns `line` without leading and trailing whitespace. */
-struct bytes config__trim(struct bytes line);
+/* ---- lines that look mistyped */
+
+struct config__doubt {
+    enum {
+        CONFIG__DOUBT_NONE,
+        CONFIG__DOUBT_IF_INVALID, /* `why` is the likely cause, should the line be invalid */
+        CONFIG__DOUBT_WARN,
+        CONFIG__DOUBT_REFUSE,
+    } verdict;
+    const char *why; /* the cause and the repair; a static string, or NULL */
+};
+
+/* `tokens` come from config__tokens_split_quoted. */
+struct config__doubt config__find_doubt(const struct config__tokens *tokens);
+
+/* Returns the likely reason why config__tokens_split_quoted has failed, or NULL. */
+const char *config__explain_open_quote(struct bytes line);
+
+/* True if `text` must be written in quotes, so that it is not taken for a typing mistake. */
+bool config__is_doubtful(struct bytes text);
 
 /* ---- files */
 

@@ -6,7 +6,7 @@
  * rename-command, unparsable lines and those outside the scope stay where they are.
  *
  *   I1  Loading the result on top of the defaults reproduces the value of every directive in the scope, except
- *       those with CONFIG_ONE_START.
+ *       those with CONFIG_ONE_START, and `requirepass` under has_no_password.
  *   I2  Rewriting is idempotent.
  *
  * Cost: O(directives * lines). */
@@ -15,6 +15,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/text/text_lines.h"
 #include "core/config/config_db_limits.h"
 #include "core/config/config_id.h"
 #include "core/config/sections/clients.h"
@@ -66,6 +67,8 @@ static unsigned find_owner(struct bytes word) {
 }
 
 static bool is_in_scope(const struct config_scope *scope, unsigned owner) {
+    if (owner == CONFIG_requirepass && scope->has_no_password)
+        return true;
     if (owner < CONFIG_COUNT)
         return scope->ids == NULL || config_ids_has(scope->ids, owner);
     return owner == OWNER_ACL ? scope->has_users : owner != OWNER_NONE && scope->has_sentinel;
@@ -76,7 +79,7 @@ static bool is_in_scope(const struct config_scope *scope, unsigned owner) {
 static void read_line(struct rewrite *rewrite, struct bytes text) {
     struct line line = {text, NULL, OWNER_NONE, true};
     struct config__tokens tokens;
-    if (text.len == 0 || text.ptr[0] == '#') {
+    if (!text_lines_has_content(text)) {
         rewrite->has_signature = rewrite->has_signature || bytes_equal(text, bytes_cstr(SIGNATURE));
     } else if (config__tokens_split_quoted(text, &tokens)) {
         if (tokens.count > 1 && bytes_is_word(tokens.items[0], "sentinel"))
@@ -92,12 +95,9 @@ static void read_line(struct rewrite *rewrite, struct bytes text) {
 }
 
 static void read_lines(struct rewrite *rewrite, struct bytes text) {
-    for (size_t begin = 0; begin < text.len;) {
-        const char *newline = memchr(text.ptr + begin, '\n', text.len - begin);
-        size_t len = newline ? (size_t)(newline - text.ptr) - begin : text.len - begin;
-        read_line(rewrite, config__trim(bytes_of(text.ptr + begin, len)));
-        begin += len + 1;
-    }
+    struct text_lines lines = {.rest = text};
+    for (struct bytes line; text_lines_next(&lines, &line);)
+        read_line(rewrite, line);
 }
 
 /* ---- generating lines */
@@ -150,7 +150,7 @@ static void put_value(const struct config *cfg, unsigned id, struct buf *out) {
     struct buf text;
     buf_init(&text);
     config_print(cfg, id, &text);
-    bool is_list = (row->flags & CONFIG_MULTI_ARG) && text.len;
+    bool is_list = (row->flags & CONFIG_MULTI_ARG) && text.len && !config__is_doubtful(buf_bytes(&text));
     bool is_word =
         row->kind != CONFIG__STRING && (row->kind != CONFIG__SPECIAL || is_plain(buf_bytes(&text)));
     if (is_list || is_word)
@@ -213,14 +213,24 @@ static void put_row(struct rewrite *rewrite, const struct config *cfg, unsigned 
     put_line(rewrite, id, buf_bytes(text), !is_default && !(row->flags & CONFIG_ONE_START));
 }
 
-static bool has_external_role(const struct config *cfg, struct bytes old_text) {
+static bool has_external(const struct config *cfg, struct bytes old_text, unsigned id) {
     struct config_lines external;
-    bool has_role = false;
+    bool is_found = false;
     config_find_external(cfg, old_text, &external);
     for (size_t i = 0; i < external.count; i++)
-        has_role |= config_find(bytes_cstr(external.items[i].items[0])) == CONFIG_replicaof;
+        is_found |= config_find(bytes_cstr(external.items[i].items[0])) == id;
     config_lines_clear(&external);
-    return has_role;
+    return is_found;
+}
+
+/* A start gives `requirepass` to a `default` user that has no password, so such a user is saved without it. A line that
+ * clears the password of an included file stays. */
+static void put_password(struct rewrite *rewrite, const struct config *cfg, struct bytes old_text,
+                         struct buf *text) {
+    if (!rewrite->scope.has_no_password && !config__is_default(cfg, CONFIG_requirepass))
+        put_row(rewrite, cfg, CONFIG_requirepass, text);
+    else if (rewrite->includes_end != 0 && has_external(cfg, old_text, CONFIG_requirepass))
+        put_line(rewrite, CONFIG_requirepass, BYTES_LIT("requirepass \"\""), false);
 }
 
 /* To override the `replicaof` of an included file, even a primary needs a line, and it must follow the includes. */
@@ -228,7 +238,7 @@ static void put_role(struct rewrite *rewrite, const struct config *cfg, struct b
                      struct buf *text) {
     if (config_cluster(cfg)->cluster_enabled)
         return; /* the role is in nodes.conf */
-    bool must_override = rewrite->includes_end != 0 && has_external_role(cfg, old_text);
+    bool must_override = rewrite->includes_end != 0 && has_external(cfg, old_text, CONFIG_replicaof);
     for (size_t i = 0; must_override && i < rewrite->includes_end; i++)
         if (rewrite->lines.items[i].owner == CONFIG_replicaof)
             rewrite->lines.items[i].owner = OWNER_NONE;
@@ -247,7 +257,7 @@ static void put_list(struct rewrite *rewrite, unsigned owner, const struct confi
         struct bytes word = bytes_cstr(list->items[i]);
         if (text->len != 0)
             buf_put_char(text, ' ');
-        if (word.len == 0 || strpbrk(word.ptr, " \t\r\n\v\f\"'\\"))
+        if (word.len == 0 || strpbrk(word.ptr, " \t\r\n\v\f\"'\\") || config__is_doubtful(word))
             buf_put_quoted(text, word);
         else
             buf_put_bytes(text, word);
@@ -306,6 +316,8 @@ void config_rewrite(const struct config *cfg, struct config_scope scope, struct 
             put_db_limits(&rewrite, cfg, &text);
         else if (id == CONFIG_replicaof)
             put_role(&rewrite, cfg, old_text, &text);
+        else if (id == CONFIG_requirepass)
+            put_password(&rewrite, cfg, old_text, &text);
         else
             put_row(&rewrite, cfg, id, &text);
     }

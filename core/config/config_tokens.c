@@ -8,15 +8,13 @@
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/text/text_lines.h"
 
 #include <inttypes.h>
 
-static bool is_blank(char c) {
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
 void config__tokens_deinit(struct config__tokens *tokens) {
     DYNARRAY_DEINIT(tokens);
+    DYNARRAY_DEINIT(&tokens->unquoted);
     mem_free(tokens->storage);
     *tokens = (struct config__tokens){0};
 }
@@ -66,7 +64,7 @@ static bool read_quoted(struct bytes line, size_t *at, char **to) {
     if (i == line.len)
         return false;
     *at = i + 1;
-    return *at == line.len || is_blank(line.ptr[*at]);
+    return *at == line.len || text_lines_is_blank(line.ptr[*at]);
 }
 
 bool config__tokens_split_quoted(struct bytes line, struct config__tokens *tokens_out) {
@@ -74,12 +72,13 @@ bool config__tokens_split_quoted(struct bytes line, struct config__tokens *token
     char *to = tokens_out->storage; /* I1 */
     size_t at = 0;
     for (;;) {
-        while (at < line.len && is_blank(line.ptr[at]))
+        while (at < line.len && text_lines_is_blank(line.ptr[at]))
             at++;
         if (at == line.len)
             return true;
         char *begin = to;
-        while (at < line.len && !is_blank(line.ptr[at])) {
+        size_t unquoted_len = 0;
+        while (at < line.len && !text_lines_is_blank(line.ptr[at])) {
             if (line.ptr[at] == '"' || line.ptr[at] == '\'') {
                 if (!read_quoted(line, &at, &to)) {
                     config__tokens_deinit(tokens_out);
@@ -88,7 +87,9 @@ bool config__tokens_split_quoted(struct bytes line, struct config__tokens *token
                 break;
             }
             *to++ = line.ptr[at++];
+            unquoted_len++;
         }
+        DYNARRAY_PUSH(&tokens_out->unquoted, bytes_of(begin, unquoted_len));
         DYNARRAY_PUSH(tokens_out, bytes_of(begin, (size_t)(to - begin)));
     }
 }
@@ -113,12 +114,4 @@ void config__put_memory(struct buf *out, uint64_t bytes) {
         unit++;
     }
     buf_printf(out, "%" PRIu64 "%s", bytes, units[unit]);
-}
-
-struct bytes config__trim(struct bytes line) {
-    while (line.len && is_blank(line.ptr[0]))
-        line = bytes_of(line.ptr + 1, line.len - 1);
-    while (line.len && is_blank(line.ptr[line.len - 1]))
-        line.len--;
-    return line;
 }

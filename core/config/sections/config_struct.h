@@ -208,6 +208,10 @@ struct config {
     char *start_dir; /* the directory that relative `include` paths start from, with a final slash */
     char *overrides; /* the lines of the standard input and the command line */
 
+    /* What loading has found out. Either may be NULL, and config_copy leaves them out. */
+    char *default_user_place; /* where `user default` is declared, as FILE:LINE or "command line" */
+    char *doubts;             /* a warning for each line that was accepted but looks mistyped */
+
     char *config_file;  /* absolute path of the configuration file, or NULL */
     bool save_is_given; /* a `save` line has replaced the default, so further ones append */
 };

@@ -18,10 +18,12 @@
  *   I1  A table never changes after it has been published. Shard 0 frees it once every shard has a newer one.
  *   I2  Every shard installs the tables in the order in which they were made. This holds because all updates use the
  *       same scatter_gather_ops, and each is sent in the step that makes its table.
- *   I3  Only the holder of shard 0's baton makes tables. */
+ *   I3  Only the holder of shard 0's baton makes tables.
+ *   I4  While `requirepass` is set, no file leaves the user `default` with `nopass`. Only ACL SETUSER can do that. */
 #include "shards/execute/acl/acl_update.h"
 
 #include "core/base/mem.h"
+#include "core/base/text/text_lines.h"
 #include "core/config/sections/security.h"
 #include "core/os/whole_file.h"
 #include "shards/execute/acl/acl_enforce.h"
@@ -42,6 +44,11 @@ struct acl_rules acl_update_rules(const struct server *server) {
 bool acl_update_has_file(const struct server *server) {
     const char *path = config_security(server->config)->aclfile;
     return path && path[0];
+}
+
+static struct bytes acl_update_requirepass(const struct server *server) {
+    const struct config_secret *password = &config_security(server->config)->requirepass;
+    return bytes_of(password->ptr, password->len);
 }
 
 /* ---- publishing ---- */
@@ -116,6 +123,18 @@ bool acl_update_admits(struct exec *x) {
     return is_allowed;
 }
 
+/* Warns if a change opens `default`, but saving the users will not make that last. CONFIG REWRITE of a data node
+ * removes `requirepass` itself. A sentinel keeps it, because it also logs in to the other sentinels with it. */
+static void acl_update_note_opening(const struct server *server, const struct acl_users *users) {
+    bool is_opened = acl_users_default(users)->is_nopass && !acl_users_default(server->acl->users)->is_nopass;
+    bool keeps_requirepass = acl_update_has_file(server) || server->config->is_sentinel;
+    if (is_opened && keeps_requirepass && acl_update_requirepass(server).len != 0)
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "WARNING The user 'default' now has no password, but requirepass is still set, and applies "
+            "again when the users are next loaded. Remove requirepass to prevent that.");
+}
+
 void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count, int64_t counted_before) {
     struct shard *shard = x->host;
     if (!acl_update_admits(x)) {
@@ -123,6 +142,7 @@ void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count, 
         return;
     }
     const struct conn *caller = shard->current->to.conn; /* alive until it gets the reply */
+    acl_update_note_opening(shard->server, users);
     struct acl_update *change = acl_update_new(shard->server, users);
     dcheck(shard->index == 0); /* I3 */
     mem_exemption_add(&change->exemption, counted_before);
@@ -142,10 +162,42 @@ void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather 
 /* ---- the user `default` ---- */
 
 static struct acl_user *acl_update_new_default(const struct server *server, const struct acl_users *users) {
-    const struct config_secret *password = &config_security(server->config)->requirepass;
     struct acl_user *user = acl_user_copy(acl_users_default(users));
-    acl_user_set_password(user, bytes_of(password->ptr, password->len));
+    acl_user_set_password(user, acl_update_requirepass(server));
     return user;
+}
+
+/* Reconciles `requirepass` with the `default` user of a table that has just been loaded, and appends a line about what
+ * is overridden. `place` is the line that declares the user; if that is NULL, the aclfile has none. */
+static void acl_update_apply_requirepass(const struct server *server, struct acl_users *users,
+                                         const char *place, struct buf *overridden) {
+    const struct acl_user *user = acl_users_default(users);
+    struct bytes password = acl_update_requirepass(server);
+    if (password.len == 0 || acl_user_has_password(user, password))
+        return;
+    if (!user->is_nopass) {
+        buf_printf(
+            overridden,
+            "requirepass is not a password of the user 'default', because the line 'user default' (%s) "
+            "wins. Add the password to that line, or remove one of the two.\n",
+            place);
+        return;
+    }
+    acl_users_put(users, acl_update_new_default(server, users)); /* I4: the password applies */
+    if (place != NULL)
+        buf_printf(overridden,
+                   "requirepass overrides 'nopass' in the line 'user default' (%s), so that user needs the "
+                   "password. Remove one of the two.\n",
+                   place);
+    else
+        buf_printf(
+            overridden,
+            "requirepass applies to the user 'default', because the aclfile %s has no line for that user.\n",
+            config_security(server->config)->aclfile);
+}
+
+bool acl_update_saves_no_password(const struct server *server) {
+    return !acl_update_has_file(server) && acl_users_default(server->acl->users)->is_nopass;
 }
 
 void acl_update_init(struct server *server) {
@@ -185,7 +237,7 @@ static struct acl_user *acl_update_parse_line(const struct server *server, enum 
     return NULL;
 }
 
-/* True if a directive declares a user or role exactly as the server has it. */
+/* True if a start would make of a directive exactly the user or role that the server has. */
 static bool acl_update_is_current(const struct server *server, enum acl_kind kind,
                                   const struct config_list *line) {
     const struct acl_user *current =
@@ -194,6 +246,8 @@ static bool acl_update_is_current(const struct server *server, enum acl_kind kin
     struct acl_user *declared = current ? acl_update_parse_line(server, kind, line, &of_line) : NULL;
     bool is_current = false;
     if (declared != NULL) {
+        if (current == acl_users_default(server->acl->users) && declared->is_nopass && !current->is_nopass)
+            acl_user_set_password(declared, acl_update_requirepass(server)); /* I4: as a start would */
         acl_user_seal(declared);
         acl_users_print_one(declared, &of_line);
         acl_users_print_one(current, &of_server);
@@ -260,7 +314,32 @@ void acl_update_put_config(struct server *server, struct bytes file, struct buf 
     buf_deinit(&text);
 }
 
-struct acl_users *acl_update_read_file(const struct server *server, struct buf *errors) {
+static void acl_update_review_file(const struct server *server, struct bytes text, struct acl_users *users,
+                                   struct acl_update_notes *notes) {
+    const char *path = config_security(server->config)->aclfile;
+    unsigned line = acl_users_find_line(text, BYTES_LIT("default"));
+    struct buf place = {0};
+    buf_printf(&place, "%s:%u%c", path, line, '\0');
+    acl_users_put_doubts(text, path, &notes->doubts);
+    acl_update_apply_requirepass(server, users, line != 0 ? place.ptr : NULL, &notes->overridden);
+    buf_deinit(&place);
+}
+
+static void acl_update_log_lines(const struct server *server, struct buf *text) {
+    struct text_lines lines = {.rest = buf_bytes(text)};
+    for (struct bytes line; text_lines_next(&lines, &line);)
+        logger_log(&server->logger, LOGLEVEL_WARNING, "WARNING %.*s", (int)line.len, line.ptr);
+    buf_deinit(text);
+}
+
+/* Logs the notes, and frees them. */
+static void acl_update_log_notes(const struct server *server, struct acl_update_notes *notes) {
+    acl_update_log_lines(server, &notes->doubts);
+    acl_update_log_lines(server, &notes->overridden);
+}
+
+static struct acl_users *acl_update_parse_file(const struct server *server, struct buf *errors,
+                                               struct acl_update_notes *notes) {
     const char *path = config_security(server->config)->aclfile;
     struct acl_rules rules = acl_update_rules(server);
     struct acl_users *users = NULL;
@@ -268,7 +347,9 @@ struct acl_users *acl_update_read_file(const struct server *server, struct buf *
     buf_init(&text);
     if (whole_file_read(server->fs, path, &text)) {
         users = acl_users_read(buf_bytes(&text), path, &rules, server->acl->users, errors);
-        if (!users)
+        if (users)
+            acl_update_review_file(server, buf_bytes(&text), users, notes);
+        else
             BUF_PUT_LIT(errors,
                         "WARNING: ACL errors detected, no change to the previously active ACL rules was "
                         "performed");
@@ -276,6 +357,13 @@ struct acl_users *acl_update_read_file(const struct server *server, struct buf *
         buf_printf(errors, "Error loading ACLs, opening file '%s': %s", path, err_explain_errno(errno));
     }
     buf_deinit(&text);
+    return users;
+}
+
+struct acl_users *acl_update_read_file(const struct server *server, struct buf *errors) {
+    struct acl_update_notes notes = {0};
+    struct acl_users *users = acl_update_parse_file(server, errors, &notes);
+    acl_update_log_notes(server, &notes);
     return users;
 }
 
@@ -328,12 +416,15 @@ static bool acl_update_load_lines(struct server *server, enum acl_kind kind, str
     return is_done;
 }
 
-bool acl_update_load(struct server *server, struct buf *errors_out) {
+bool acl_update_load_noting(struct server *server, struct acl_update_notes *notes, struct buf *errors_out) {
     const struct config *config = server->config;
     if (!acl_update_has_file(server)) {
         bool is_done = acl_update_load_lines(server, ACL_ROLE, errors_out);
         is_done &= acl_update_load_lines(server, ACL_USER, errors_out);
         config_lines_clear(&server->config->acl_lines); /* server->acl->users is authoritative from now on */
+        if (is_done && config->default_user_place != NULL)
+            acl_update_apply_requirepass(server, server->acl->users, config->default_user_place,
+                                         &notes->overridden);
         return is_done;
     }
     if (config->acl_lines.count) {
@@ -343,7 +434,7 @@ bool acl_update_load(struct server *server, struct buf *errors_out) {
     }
     struct buf errors;
     buf_init(&errors);
-    struct acl_users *users = acl_update_read_file(server, &errors);
+    struct acl_users *users = acl_update_parse_file(server, &errors, notes);
     if (users) {
         acl_users_free(server->acl->users);
         server->acl->users = users;
@@ -352,4 +443,11 @@ bool acl_update_load(struct server *server, struct buf *errors_out) {
     }
     buf_deinit(&errors);
     return users != NULL;
+}
+
+bool acl_update_load(struct server *server, struct buf *errors_out) {
+    struct acl_update_notes notes = {0};
+    bool is_done = acl_update_load_noting(server, &notes, errors_out);
+    acl_update_log_notes(server, &notes);
+    return is_done;
 }

@@ -16,9 +16,20 @@ struct shard;
 void acl_update_init(struct server *server);
 void acl_update_deinit(struct server *server);
 
-/* Loads the users from the configuration or aclfile, before the shards start. On failure appends a line for each
- * error. */
+/* Loads the users from the configuration or aclfile, before the shards start. If `default` has `nopass` there, or
+ * is missing, it gets `requirepass`; otherwise its declaration wins. The log says which. On failure appends a line for
+ * each error. */
 bool acl_update_load(struct server *server, struct buf *errors_out) ATTR_MUST_USE;
+
+/* What an operator should know about valid declarations, as lines of text without passwords. */
+struct acl_update_notes {
+    struct buf doubts;     /* lines of the aclfile that look mistyped */
+    struct buf overridden; /* `requirepass` and the declaration of `default` disagree */
+};
+
+/* Like acl_update_load, but appends to `notes` instead of logging them. */
+bool acl_update_load_noting(struct server *server, struct acl_update_notes *notes,
+                            struct buf *errors_out) ATTR_MUST_USE;
 
 /* True if an aclfile is configured. */
 bool acl_update_has_file(const struct server *server);
@@ -49,5 +60,9 @@ void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather 
  * users, the reason is put into the empty buffer `conflict`. */
 void acl_update_put_config(struct server *server, struct bytes file, struct buf *conflict);
 
-/* Parses the aclfile into a table that the caller owns. Returns NULL and appends a message to `errors` on failure. */
+/* True if CONFIG REWRITE saves the `default` user with `nopass`. */
+bool acl_update_saves_no_password(const struct server *server);
+
+/* Parses the aclfile into a table that the caller owns, and treats `requirepass` as acl_update_load does. Returns NULL
+ * and appends a message to `errors` on failure. */
 struct acl_users *acl_update_read_file(const struct server *server, struct buf *errors);

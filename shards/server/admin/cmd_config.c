@@ -7,6 +7,7 @@
 #include "shards/server/admin/cmd_config.h"
 
 #include "core/base/mem.h"
+#include "core/base/text/text_lines.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
@@ -283,6 +284,12 @@ void cmd_config_file_init(struct server *server) {
  * users that cannot be saved only drop out of it. */
 static bool config_render(struct server *server, struct config_scope *scope, struct bytes before,
                           struct buf *after, struct buf *error) {
+    unsigned line;
+    const char *unreadable = text_lines_check_encoding(before, &line);
+    if (unreadable != NULL) {
+        buf_printf(error, "line %u: %s", line, unreadable);
+        return false;
+    }
     if (scope->has_users)
         acl_update_put_config(server, before, error);
     if (error->len != 0 && scope->ids != NULL) {
@@ -291,8 +298,14 @@ static bool config_render(struct server *server, struct config_scope *scope, str
         scope->has_users = false;
         error->len = 0;
     }
+    scope->has_no_password = scope->has_users && acl_update_saves_no_password(server);
     config_rewrite(server->config, *scope, before, after);
     config_lines_clear(&server->config->acl_lines);
+    bool is_whole = scope->ids == NULL && error->len == 0;
+    if (is_whole && scope->has_no_password && config_requires_password(server->config, buf_bytes(after)))
+        BUF_PUT_LIT(error,
+                    "the user 'default' has no password, but a restart would give it the requirepass of an "
+                    "included file or of the command line. Remove that, or give the user a password");
     return error->len == 0;
 }
 

@@ -3,6 +3,7 @@
  *
  * --check-settings leaves out the stored files, for a service manager that checks before every start. Reading them
  * would delay that start, and a check that is repeated until it passes could let it load files during their repair. */
+#include "core/base/text/text_lines.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/flash.h"
@@ -46,7 +47,7 @@ struct layout {
 };
 
 static void print_finding(void *context, enum config_finding kind, const char *place, struct bytes text) {
-    static const char *const words[CONFIG_FINDING_KINDS] = {"error", "ignored", "different"};
+    static const char *const words[CONFIG_FINDING_KINDS] = {"error", "ignored", "different", "warning"};
     struct findings *findings = context;
     findings->counts[kind]++;
     printf("%s: %s: %.*s\n", place, words[kind], (int)text.len, text.ptr);
@@ -172,7 +173,8 @@ static void check_layout(struct config *config, struct layout *layout, struct bu
 }
 
 /* Loads the users and the certificates. */
-static void check_credentials(struct config *config, const char *program, struct buf *errors) {
+static void check_credentials(struct config *config, const char *program, struct acl_update_notes *notes,
+                              struct buf *errors) {
     char why[512];
     struct server *server = server_new(config, program, why, sizeof why);
     if (!server) {
@@ -180,7 +182,7 @@ static void check_credentials(struct config *config, const char *program, struct
         return;
     }
     server->logger.fd = -1;
-    [[maybe_unused]] bool has_users = acl_update_load(server, errors);
+    [[maybe_unused]] bool has_users = acl_update_load_noting(server, notes, errors);
     if (!tls_context_prepare(server->tls, config, errors))
         buf_put_char(errors, '\n');
     tls_context_finish(server->tls, false);
@@ -204,7 +206,8 @@ static void check_stored_files(struct config *config, const char *program, const
     server_free(server);
 }
 
-static void check_whole(struct config *config, const char *program, bool checks_files, struct buf *errors) {
+static void check_whole(struct config *config, const char *program, bool checks_files,
+                        struct acl_update_notes *notes, struct buf *errors) {
     enum err e =
         config_process(config)->dir ? io_fs_chdir(io_system_fs(), config_process(config)->dir) : ERR_OK;
     if (e != ERR_OK)
@@ -223,11 +226,20 @@ static void check_whole(struct config *config, const char *program, bool checks_
     check_backend(config, errors);
     check_renames(config, errors);
     check_layout(config, &layout, errors);
-    check_credentials(config, program, errors);
+    check_credentials(config, program, notes, errors);
     if (layout.checks_files)
         check_stored_files(config, program, &layout, errors);
     if (config->is_sentinel)
         sentinel_host_check(config, errors);
+}
+
+/* Prints each line of `text` as a finding, and frees the text. */
+static void print_findings(struct findings *findings, enum config_finding kind, const char *place,
+                           struct buf *text) {
+    struct text_lines lines = {.rest = buf_bytes(text)};
+    for (struct bytes line; text_lines_next(&lines, &line);)
+        print_finding(findings, kind, place, line);
+    buf_deinit(text);
 }
 
 static void print_warning([[maybe_unused]] const void *ctx, struct bytes text) {
@@ -239,22 +251,19 @@ static int check_and_report(int argc, char **argv, bool checks_files) {
     struct config config;
     struct cgroup_mounts cgroups;
     struct buf errors = {0};
+    struct acl_update_notes notes = {0};
     argv[1] = argv[0];
     config_init_defaults(&config);
     config_check_args(&config, argc - 1, argv + 1, stdin, &(struct config_checker){print_finding, &findings});
     cgroup_find_memory(&cgroups, "");
     config_warnings_find(&config, (unsigned)config_basalt(&config)->shards, NULL, &cgroups, print_warning,
                          NULL);
-    check_whole(&config, argv[0], checks_files, &errors);
-    for (size_t at = 0, end = 0; end < errors.len; end++) {
-        if (errors.ptr[end] != '\n')
-            continue;
-        print_finding(&findings, CONFIG_FINDING_ERROR, argv[2], bytes_of(errors.ptr + at, end - at));
-        at = end + 1;
-    }
+    check_whole(&config, argv[0], checks_files, &notes, &errors);
+    print_findings(&findings, CONFIG_FINDING_WARNING, argv[2], &notes.doubts);
+    print_findings(&findings, CONFIG_FINDING_IGNORED, argv[2], &notes.overridden);
+    print_findings(&findings, CONFIG_FINDING_ERROR, argv[2], &errors);
     printf("%u wrong, %u ignored, %u different from Redis\n", findings.counts[CONFIG_FINDING_ERROR],
            findings.counts[CONFIG_FINDING_IGNORED], findings.counts[CONFIG_FINDING_DIFFERENT]);
-    buf_deinit(&errors);
     config_deinit(&config);
     return findings.counts[CONFIG_FINDING_ERROR] != 0;
 }

@@ -1,7 +1,6 @@
 """Scripts that meet the bugs of Lua 5.4.4 (core/script/lua_bugs.c), and addresses in scripts. The results are Redis's."""
 
 import pytest
-
 from support.resp import Error
 
 

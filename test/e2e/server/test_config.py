@@ -81,7 +81,7 @@ def test_a_rewritten_file_loads_beside_users_that_are_declared_elsewhere(includi
     assert including.start()("ACL", "LIST") == users
 
 
-@pytest.mark.parametrize("change", ["ACL SETUSER app off", "ACL DELUSER app", "CONFIG SET requirepass new"])
+@pytest.mark.parametrize("change", ["ACL SETUSER app off", "ACL DELUSER app", "ACL SETUSER default >new"])
 def test_rewrite_fails_while_a_restart_would_undo_the_change_of_an_included_user(including, change):
     """Redis 8.8.0 replies OK."""
     client, before = including.start().client(), including.file.read_text()
@@ -91,7 +91,7 @@ def test_rewrite_fails_while_a_restart_would_undo_the_change_of_an_included_user
     assert client("CONFIG", "REWRITE") == "OK"
 
 
-@pytest.mark.parametrize("change", ["ACL SETUSER app off", "ACL DELUSER app", "CONFIG SET requirepass new"])
+@pytest.mark.parametrize("change", ["ACL SETUSER app off", "ACL DELUSER app", "ACL SETUSER default >new"])
 def test_a_failover_saves_the_directives_beside_the_change_of_an_included_user(including, change):
     """Redis 8.8.0 saves them too, but declares the user again, and then refuses to start."""
     client, users = including.start().client(), including("ACL", "LIST")

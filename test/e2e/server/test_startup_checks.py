@@ -62,7 +62,7 @@ def test_the_error_for_a_bad_value_has_a_good_one(new_server, tmp_path, name, ba
 
 
 def test_a_comment_after_a_value_is_explained(tmp_path):
-    assert "and no comment after it" in refusal(tmp_path, "-", text="appendonly yes # for safety\n")
+    assert "Move the comment to its own line" in refusal(tmp_path, "-", text="appendonly yes # for safety\n")
 
 
 def test_a_wrong_line_is_reported_with_its_source(tmp_path):

@@ -105,7 +105,7 @@ Test(acl_users, all_errors_in_a_file_are_reported_together) {
         {"comment", "f:1 should start with user keyword followed by the username. "},
         {"user", "f:1 should start with user keyword followed by the username. "},
         {"\nuser a\nuser a", "WARNING: Duplicate user 'a' found on line 3. "},
-        {"user a\tb", "'f:1: username 'a\tb' contains invalid characters. "},
+        {"user a\tb", "f:1: Syntax error. "},
         {"user a (~x", "f:1: Unmatched parenthesis in selector definition."},
         {"user a +x +y", "f:1: Error in applying operation '+x': Unknown command or category name in ACL. "
                          "f:1: Error in applying operation '+y': Unknown command or category name in ACL. "},

@@ -124,7 +124,7 @@ Test(config_file, an_error_is_reported_with_its_line) {
         "this server cannot load modules; remove the line, and keep data that needs the module on Redis";
     expect_error("loadmodule /x.so", 1, "loadmodule /x.so", no_modules);
     expect_error("loadmodule /kvset.so", 1, "loadmodule /kvset.so", no_modules);
-    expect_error("sentinel x", 1, "sentinel x", "sentinel directive while not in sentinel mode");
+    expect_error("sentinel x", 1, "sentinel ...", "sentinel directive while not in sentinel mode");
     expect_error("include", 1, "include", wrong);
     expect_error("user", 1, "user", wrong);
 }
