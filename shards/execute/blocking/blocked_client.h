@@ -74,7 +74,9 @@ enum blocked_client_mode {
     /* Any of its keys, on several shards, can serve it: the owner of the ready key runs it on that key only
      * (BLPOP). */
     BLOCKED_CLIENT_PER_KEY,
-    BLOCKED_CLIENT_TXN, /* the coordinator runs it on lent keys (BLMOVE or XREAD across shards) */
+    /* The coordinator runs it on lent keys (BLMOVE or XREAD across shards). After a lone XADD, the owner runs an XREAD
+     * on that key only. */
+    BLOCKED_CLIENT_TXN,
 };
 
 /* Why a client is unblocked without being served. */

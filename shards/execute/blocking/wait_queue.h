@@ -5,7 +5,7 @@
  * woke them, in its AOF frame and under its locks. Keys that they make ready (BLMOVE) are served in the same pass.
  *
  *   call_run(...)
- *   if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve(shard)
+ *   if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve_after(shard, request)
  *   lsn = commit_end(...)
  *   wait_queue_send_replies(shard, lsn)
  *
@@ -25,6 +25,7 @@ struct wait_queue {
     struct blocked_client *newly_blocked; /* created by the running transaction */
     bool is_serving;
     bool holds_locks;              /* while serving: the ready keys may be used even if locked */
+    bool follows_lone_add;         /* while serving: one XADD, outside any transaction, is the cause */
     struct engine *const *stopped; /* during wait_queue_serve_stopped: its argument; else NULL */
 
     struct hashtable keys; /* struct wait_queue_key */
@@ -63,6 +64,9 @@ static inline bool wait_queue_is_due(const struct wait_queue *queue) {
 /* Serves clients until no key is ready. Call it before commit_end of the command that made them ready, or inside the
  * reservation of its transaction. */
 void wait_queue_serve(struct shard *shard);
+
+/* Like wait_queue_serve, if the cause is a request that has run on this shard. */
+void wait_queue_serve_after(struct shard *shard, const struct request *cause);
 
 /* Like wait_queue_serve, inside a global transaction that has entered its reservations for writing on all its shards.
  * `engines` has their engines by shard index. A move between them, such as BLMOVE, is served

@@ -181,6 +181,12 @@ static bool waits_at_gate(const struct shard *shard, const struct blocked_client
     return gate_check(shard, GATE_FOR_UNBLOCKED, w->request.command->flags, NULL) == GATE_WAIT;
 }
 
+/* True for an XREAD whose other streams the waking command cannot have changed. It is served with the ready stream
+ * alone, because by the time of a later retry the next command may have deleted or trimmed the entry. */
+static bool has_one_ready_stream(const struct shard *shard, const struct blocked_client *w) {
+    return shard->wait_queue->follows_lone_add && !(w->request.command->flags & CMD_WRITE);
+}
+
 /* Retries the client now if possible. Returns false if the retry is pending instead. */
 static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
     struct blocked_client_part *part = entry->part;
@@ -189,6 +195,10 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         return false;
     if (has_stopped_keys(shard, w)) { /* I4 */
         try_to_serve(shard, part, NULL);
+        return true;
+    }
+    if (w->mode == BLOCKED_CLIENT_TXN && has_one_ready_stream(shard, w)) {
+        try_to_serve(shard, part, &entry->name);
         return true;
     }
     if (w->mode == BLOCKED_CLIENT_TXN || (!shard->wait_queue->holds_locks && waits_at_gate(shard, w))) {
@@ -265,6 +275,14 @@ static void serve_all(struct shard *shard, bool holds_locks) {
 void wait_queue_serve(struct shard *shard) {
     if (LIKELY(!gate_is_loading(shard->server)))
         serve_all(shard, true);
+}
+
+/* No command of that group adds to several streams. But one from the primary may be a piece of its transaction. */
+void wait_queue_serve_after(struct shard *shard, const struct request *cause) {
+    shard->wait_queue->follows_lone_add =
+        cause->command->group == GROUP_STREAM && !(cause->flags & REQUEST_FROM_PRIMARY);
+    wait_queue_serve(shard);
+    shard->wait_queue->follows_lone_add = false;
 }
 
 void wait_queue_serve_stopped(struct shard *shard, struct engine *const *engines) {

@@ -95,7 +95,7 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
     bool has_woken = wait_queue_is_due(shard->wait_queue);
     if (UNLIKELY(has_woken)) {
         shard_update_clock(shard);
-        wait_queue_serve(shard);
+        wait_queue_serve_after(shard, r);
     }
     *lsn_out = UNLIKELY(shard->has_lsns) ? commit_end(shard, r) : 0;
     if (UNLIKELY(has_woken))

@@ -63,6 +63,14 @@ def test_a_woken_reader_gets_all_its_ready_streams(server, client, keys, way):
     assert ids(reader.reply()) == {key.encode(): [b"1-1"] for key in keys}
 
 
+@pytest.mark.parametrize("next_write", ["XDEL {} 1-1", "DEL {}", "XADD {} MAXLEN 1 1-2 a 2", "SET {} text"])
+def test_a_reader_of_several_streams_gets_an_entry_that_the_next_command_removes(server, client, next_write):
+    """Source: Redis 8.12.2."""
+    reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", *KEYS, *["$"] * len(KEYS))
+    client.pipeline(f"XADD {KEYS[0]} 1-1 a 1", next_write.format(KEYS[0]))
+    assert ids(reader.reply()) == {KEYS[0].encode(): [b"1-1"]}
+
+
 def test_entries_below_the_id_do_not_unblock(server, client):
     reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "5-0")
     client("XADD", "s", "4-0", "a", "1")
