@@ -42,6 +42,12 @@ void repl_history_make_id(struct repl_history *history) {
            REPL_SIGNATURE_CHARS); /* I4: it stays recognisable */
 }
 
+void repl_history_vary_id(struct repl_history *history) {
+    char random_id[RUN_ID_CHARS + 1];
+    server_make_id(random_id);
+    memcpy(history->id, random_id, SIGNATURE_AT);
+}
+
 bool repl_history_has_made(const struct repl_history *history, const char *id) {
     return strlen(id) == RUN_ID_CHARS &&
            strncasecmp(id + SIGNATURE_AT, history->signature, REPL_SIGNATURE_CHARS) == 0;

@@ -74,6 +74,10 @@ void repl_history_adopt(struct repl_history *history, const char *id, int64_t of
 /* Replaces the current ID with a new, random one. */
 void repl_history_make_id(struct repl_history *history);
 
+/* Replaces the current ID with one that no server can continue, but keeps its signature. The primary can therefore
+ * still tell whether a replica's data is from before its start. */
+void repl_history_vary_id(struct repl_history *history);
+
 /* True if this process has made the ID. Data under such an ID is no older than the start. */
 bool repl_history_has_made(const struct repl_history *history, const char *id);
 

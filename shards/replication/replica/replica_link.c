@@ -380,7 +380,7 @@ static void finish_closing(struct shard *shard) {
         back_off(shard);
     if (has_failed || replica->stream.is_corrupt) { /* I3 */
         shard->as_replica->events->on_history_lost(shard, "this server needs a full sync itself");
-        repl_history_make_id(server->repl.history);
+        repl_history_vary_id(server->repl.history);
         replica_unapplied_clear(&replica->unapplied);
     }
     if (replica->conn != NULL && server->repl.history->is_active)

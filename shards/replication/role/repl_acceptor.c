@@ -147,10 +147,7 @@ static bool keeps_data(const struct server *server) {
     bool may_stand = server->gossip != NULL ? server->repl.role->acceptor.decisions.may_stand
                                             : config_replication(server->config)->replica_priority != 0 &&
                                                   repl_sentinels__are_watching(server);
-    if (!may_stand || !replica->has_synced_keys || replica->data != REPLICA_DATA_INTACT)
-        return false;
-    /* The primary dates the data by its ID, which must therefore be the primary's. */
-    return !repl_history_has_made(server->repl.history, server->repl.history->id);
+    return may_stand && replica->has_synced_keys && replica->data == REPLICA_DATA_INTACT;
 }
 
 /* True if data under this ID is from before the start, and is not what the start has loaded. A replica that has copied

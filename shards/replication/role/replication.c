@@ -266,7 +266,7 @@ bool replication_admit_promotion(const struct server *server, struct resp_out *o
 }
 
 void replication_change_id(struct server *server) {
-    repl_history_make_id(server->repl.history);
+    repl_history_vary_id(server->repl.history);
 }
 
 struct replication_info replication_info(const struct server *server) {

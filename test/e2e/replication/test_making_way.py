@@ -1,6 +1,6 @@
 """A primary that has started empty makes way only for the data that it had before its start.
 
-Redis 8.12.2 never makes way, so it keeps the keys in each of these tests."""
+Redis 8.12.2 never makes way, so it keeps the primary's keys in each of these tests."""
 
 import signal
 
@@ -82,6 +82,16 @@ def test_a_replica_s_own_id_does_not_date_its_data(new_server):
     assert primary.client.pipeline("SET b 1", "WAIT 1 0") == ["OK", 1]
     assert replica("DEBUG", "CHANGE-REPL-ID") == "OK"
     write_while_the_replica_is_away(Callable(primary.server), Callable(replica.server), lambda _: None)
+
+
+def test_a_replica_that_has_changed_its_id_is_not_emptied(site):  # noqa: F811
+    """A replica also changes its ID after a malformed stream, which leaves its data intact. Redis would empty it."""
+    primary, replica = deploy_watched(site, [], ["enable-debug-command yes"])
+    change_the_id(replica)
+    primary.kill()
+    primary.start()
+    wait_until(lambda: SUPERSEDED in primary.log() or ask(replica, "DBSIZE") == 0)
+    assert ask(replica, "GET", "a") == b"1"
 
 
 def test_a_member_of_another_group_does_not_stop_a_new_primary(site):  # noqa: F811
