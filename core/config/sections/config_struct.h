@@ -169,7 +169,7 @@ struct config_rename {
 
 struct config {
     /* The struct of each section and data type lies in a block with room to spare. A new directive therefore changes
-     * neither this header nor the files that read other sections (docs/design/tables-and-build.md). */
+     * neither this header nor the files that read other sections. */
     CONFIG__BLOCK(basalt, 256)
     CONFIG__BLOCK(network, 256)
     CONFIG__BLOCK(process, 512)
