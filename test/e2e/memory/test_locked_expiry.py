@@ -60,6 +60,7 @@ def test_the_logs_have_each_deletion_before_the_later_writes(new_server, locker)
     wait_for_replicas(admin, 1)
     assert admin.pipeline("SET synced 1", "WAIT 1 0") == ["OK", 1]
     lua = f"redis.call('hsetex', KEYS[1], 'px', 1, 'fields', 1, n + {lag}, 0) redis.call('hset', KEYS[1], n, 1)"
+    lua += " for i = 1, 3e4 do end"  # so that `lag` calls outlast the TTL and a tick on any machine
     start_calls(server, LOCKERS[locker](lua), calls)
     wait_until(lambda: admin("GET", CALLS) == b"%d" % calls and admin("HLEN", BUSY) == calls)
     assert read_stat(admin, "expired_subkeys_active") > lag  # not only those that were left at the end
