@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Measures what should stay small with 64 shards: INFO, an idle server, lone writes, resident memory and large values.
 
-    bench/compare/large_machine.py --server 'Redis 8.8=PATH' --server 'Basalt 0.2=PATH' --server basalt --write
+    bench/compare/large_machine.py --server 'Redis 8.8=PATH' --server basalt --write
 
 The first server must be Redis. A server has CPU 0, and its replica and the client have CPU 1. The settings are the defaults, unless a row names others.
 CPU times are the medians of interleaved rounds. Resident memory is the peak of the server's own process, so it leaves out Redis's forked child."""

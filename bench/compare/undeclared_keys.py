@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Measures five kinds of script with undeclared keys, beside the same scripts with all their keys declared.
 
-    bench/compare/undeclared_keys.py --server 'Redis 8.8=PATH' --server 'Basalt 0.2=PATH' --server basalt --write
+    bench/compare/undeclared_keys.py --server 'Redis 8.8=PATH' --server basalt --write
 
 The first server must be Redis, and the last is the one that is compared. A server has CPU 0 and default settings. The client has CPU 1,
 and keeps one call in flight on each of 8 connections. CPU times are the medians of interleaved rounds. Runs and stops are counted over all rounds, from the server's start."""
