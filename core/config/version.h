@@ -2,7 +2,7 @@
 #pragma once
 
 /* CMakeLists.txt also reads this line, for the package. */
-#define BASALT_VERSION "0.3.0"
+#define BASALT_VERSION "0.3.1"
 
 /* The version of Redis whose behaviour clients may expect. INFO, HELLO, scripts and RDB files name it. */
 #define COMPATIBLE_REDIS_VERSION "8.8.0"
