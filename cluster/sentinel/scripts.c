@@ -1,5 +1,8 @@
 /* scripts.c: runs the queued scripts, in queue order. One that exits with 1, is killed or cannot be started is retried
- * with exponential backoff; any other exit status is final. */
+ * with exponential backoff; any other exit status is final.
+ *
+ * A notification script gets the arguments TYPE TEXT for each warning. A client-reconfig-script gets NAME, leader or
+ * observer, start, and the old and the new host and port. */
 #include "cluster/sentinel/scripts.h"
 
 #include "cluster/sentinel/address.h"

@@ -11,7 +11,10 @@
  *   I1  Each expression of a harmful kind stands for one doubt. No variable, field or operator keeps such a kind, so
  *       any use that is not listed here leaves its doubt.
  *   I2  A key is KEYS[...], a result of unpack(KEYS), or a local variable that starts as a key. An assignment to one
- *       raises a doubt that nothing removes. */
+ *       raises a doubt that nothing removes.
+ *
+ * Functions never have a proof. Neither do scripts that pass KEYS to a function, or that call a command whose keys are
+ * not at fixed positions. */
 #include "core/script/script_keys.h"
 
 #include "core/command/command_id.h"

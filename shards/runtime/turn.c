@@ -8,7 +8,9 @@
  *
  * Others can therefore wait longer than a slice. If an estimate is far too low, or commands have waited for a
  * transaction's key, up to 1,024 of them run in a row. With io_uring, the first part of a large burst is copied in
- * one step. A replica applies its primary's rounds in batches of about four slices, and never splits a round. */
+ * one step. A replica applies its primary's rounds in batches of about four slices, and never splits a round.
+ *
+ * A new connection needs a few round trips before a long pipeline of remote commands runs at full speed. */
 #include "shards/runtime/turn.h"
 
 #include "core/base/mem.h"

@@ -21,7 +21,10 @@
  *
  *   I1  A change is either in the table and in one queue, or it is `reading`.
  *   I2  A handle that is not retired is in the list `changed` if it has an update in progress or a change that may
- *       be read. Otherwise it is in `stalled` if it has changes of lent keys, or waits for documents. */
+ *       be read. Otherwise it is in `stalled` if it has changes of lent keys, or waits for documents.
+ *
+ * A backlog can exceed its bound by what its writers had already routed, and one script can add any number of keys. A
+ * query inside MULTI or a script cannot pause, so it first indexes the whole backlog. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"

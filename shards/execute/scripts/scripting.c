@@ -21,7 +21,10 @@
  *       undo log. Only the log lines of a long attempt are written early (script_busy.c).
  *   I3  Errors about memory and the disk apply only until the script's first write. After that it must run to its end,
  *       or its writes would stay half done. Only a script that takes too much memory is refused later: by
- *       script-memory-limit, or by maxmemory (nested_memory.h). */
+ *       script-memory-limit, or by maxmemory (nested_memory.h).
+ *
+ * Reads in an attempt hide an expired key, and leave its deletion to a later command or to active expiry. A retry
+ * repeats the log lines that were written early. */
 #include "shards/execute/scripts/scripting.h"
 
 #include "core/base/keyhash.h"

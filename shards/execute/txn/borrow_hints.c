@@ -5,7 +5,11 @@
  * each other before they have done any work. Once templates (name_templates.h) have predicted all keys of as many
  * calls, the script runs as an attempt on those keys. It still borrows now and then, because only a borrower notices
  * that a predicted key is no longer used. It also borrows for a moment after any recall: attempts recall loans, so a
- * predictable producer would keep rolling back its queue's consumer. */
+ * predictable producer would keep rolling back its queue's consumer.
+ *
+ * Names are not predicted inside EXEC, in another database, or if they come from data, from a part of an argument, or
+ * from two arguments that both vary. Calls that take several contended keys in different orders often run twice, unless
+ * those keys are predicted. */
 #include "shards/execute/txn/borrow_hints.h"
 
 #include "core/base/keyhash.h"

@@ -2,7 +2,10 @@
  *
  * A thread's CPU time would not do: it includes spinning and visits, and says nothing about single connections. Only an
  * overloaded shard looks at its connections, and only at a bounded number. client_cron.c rotates their list, so that
- * later surveys see the others. */
+ * later surveys see the others.
+ *
+ * The estimate counts a slow command like a fast one, and TLS like plain text. Subscribers and tracking clients never
+ * move, so they are spread only by their number. */
 #include "shards/frontend/clients/conn_balance.h"
 
 #include "core/base/min_max.h"

@@ -24,7 +24,11 @@
  * With min-replicas-to-ack, a replica counts if it is online, uses PSYNC and announces a port; of several connections
  * with one address, only the latest does. Messages and expiry do not wait: a message is not data, and a promoted
  * replica expires the key itself. An eviction counts as a write. After a promotion or a start, all reads wait until
- * enough replicas have reached the primary's offset, because it may hold writes that no other node has. */
+ * enough replicas have reached the primary's offset, because it may hold writes that no other node has.
+ *
+ * A replica acknowledges only what it has applied and written to its AOF. Subscribers, MONITOR and a replica's readers
+ * can see a write before that. Even without the setting, replies to writes wait while the standard stream is
+ * MERGED_LAG_NS behind, which bounds what a failover loses if one shard is stuck. */
 #include "shards/replication/primary/repl_commit.h"
 
 #include "core/base/dynarray.h"

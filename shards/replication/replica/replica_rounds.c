@@ -27,7 +27,10 @@
  *   I3  Every shard runs its batches in the order of their places, so transactions lock keys in one order.
  *   I4  A host ends the last step only when all its batches have returned, so the rounds outlive the multicast.
  *   I5  The parts of a primary's transaction are separate commands here. So the multicast is one AOF transaction, and
- *       one commit group. */
+ *       one commit group.
+ *
+ * Records of different shards commute, with two exceptions: a command with keys of several shards, which one shard logs
+ * while the others log a fence, and messages, which must reach subscribers in order. Both begin new batches. */
 #include "shards/replication/replica/replica_rounds.h"
 
 #include "core/base/dynarray.h"

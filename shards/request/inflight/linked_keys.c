@@ -13,7 +13,11 @@
  * drains first.
  *
  * Relaxed accesses suffice for the marks: a coordinator that must see a mark has received a message from the shard that
- * set it. A word is written only if it changes. */
+ * set it. A word is written only if it changes.
+ *
+ * A connection has one command in flight for a marked key. With about as many linked keys as a shard has marks, most
+ * commands of time series therefore wait for their reply, and most RENAMEs take the slow way. Counting the marks would
+ * not help: a count would drop to zero while its key is lent or moved. */
 #include "shards/request/inflight/linked_keys.h"
 
 #include "core/base/keyhash.h"

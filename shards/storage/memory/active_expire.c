@@ -3,7 +3,10 @@
  *
  * Active expiration runs in slices. While expired keys remain, the next slice does not wait for a tick but is timed
  * to use a quarter of the CPU; otherwise a cache could gain keys faster than it loses them. Databases with nothing
- * due are not visited. */
+ * due are not visited.
+ *
+ * Only active expiry slows down for a lagging subscriber. The events that clients' commands cause, and those of
+ * evictions, do not wait for it. */
 #include "shards/storage/memory/active_expire.h"
 
 #include "core/base/min_max.h"

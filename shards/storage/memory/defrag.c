@@ -12,7 +12,10 @@
  *
  * A pass skips locked keys, frozen values and strings that a reply references. It waits during a load, but not during a
  * snapshot: without a fork, moving a block copies no page. Only `active-defrag-cycle-max 0` prevents every pass, and no
- * configuration file of Redis has that value. */
+ * configuration file of Redis has that value.
+ *
+ * A pass takes time in proportion to the data, not to the fragmentation. Gaps that are too short for every remaining
+ * block close only in part, until their neighbours are rewritten. */
 #include "shards/storage/memory/defrag.h"
 
 #include "core/base/min_max.h"

@@ -5,7 +5,9 @@
  * has evicted a 64th of its keys. Then the offers are compared again.
  *
  * Ties are common, because LRU counts whole seconds and all keys tie under the random policies. Among tied shards the
- * choice is random and weighted by their numbers of keys, so that each key has the same chance. */
+ * choice is random and weighted by their numbers of keys, so that each key has the same chance.
+ *
+ * An offer covers all databases that share one limit. Ties slightly favour the keys of a busy shard. */
 #include "shards/storage/memory/eviction_victim.h"
 
 #include "core/base/min_max.h"

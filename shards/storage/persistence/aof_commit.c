@@ -13,7 +13,10 @@
  *
  * A shard also fsyncs its own segment if it has more than 64 KiB for one flush, so that bulk data is neither written
  * twice nor passed through one thread. After a power cut, about a second of acknowledged writes may be only in the
- * journal. A journal that is outdated by less than about two seconds is accepted. */
+ * journal. A journal that is outdated by less than about two seconds is accepted.
+ *
+ * A slow cross-shard transaction delays the frames of its shards, and the replies that depend on them. A file system
+ * that blocks a write blocks the shard, as it blocks Redis. */
 #include "core/base/min_max.h"
 #include "core/base/optimization.h"
 #include "core/base/time_units.h"

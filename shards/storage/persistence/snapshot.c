@@ -18,7 +18,10 @@
  * much memory.
  *
  * The budget is checked as entries are saved, and at least every POLL_NS. Polling is needed because a change to a
- * frozen value keeps its old parts without calling this module. */
+ * frozen value keeps its old parts without calling this module.
+ *
+ * Some work takes one step whatever its size: saving one element, a single listpack or intset, or a stream's idempotent
+ * producers, and copying a frozen string that outgrows its block. */
 #include "shards/storage/persistence/snapshot.h"
 
 #include "core/base/mem.h"
