@@ -25,20 +25,18 @@ def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
     assert admin("AUTH", "admin-password") == "OK" and "leave almost nothing" not in server.log_since_start()
     ports = {"6379": server.port, "6381": sessions.port, "6382": queue.port}
 
-    def run(step):
+    def run(step, error=""):
         script = re.sub(r"\b63\d\d\b", lambda port: str(ports[port[0]]), code_blocks(PAGE, step)[0])
         result = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, timeout=60, check=True)
-        assert not result.stderr
+        assert error in result.stderr and bool(error) == bool(result.stderr)
         return result.stdout
 
     assert queue.client().do("ACL SETUSER default -migrate") == "OK"
-    with pytest.raises(subprocess.CalledProcessError):
-        run("2. Copy the data")
+    assert "The jobs were not copied" in run("2. Copy the data", "ERR")
     assert queue.client().do("ACL SETUSER default +migrate") == "OK"
     assert admin("CONFIG", "SET", "db-maxmemory", "3 1 noeviction") == "OK"
-    with pytest.raises(subprocess.CalledProcessError) as full:
-        run("2. Copy the data")
-    assert "OOM" in full.value.stderr and admin("CONFIG", "SET", "db-maxmemory", "3 500mb noeviction") == "OK"
+    assert "The jobs were not copied" in run("2. Copy the data", "OOM")
+    assert admin("CONFIG", "SET", "db-maxmemory", "3 500mb noeviction") == "OK"
     assert re.findall(r"db(\d):keys=(\d+),expires=(\d+)", run("2. Copy the data")) == [("2", "250", "250"), ("3", "3", "0")]
     assert run("3. Point the applications at it").split() == ["OK", "3"]
     usage = run("4. See who uses what")
