@@ -5,6 +5,7 @@
  *
  * A command may take any time, so no deadline can tell a slow command from a dead node. Instead, while calls wait and
  * nothing arrives from their node, a *probe* sends PING on another connection. The calls fail if that stays unanswered.
+ * A lookup of the node's name gets as long as a probe.
  *
  *   I1  A started call is in `unsent` or `waiting`, or has a socket, or is in `ended`.
  *   I2  Only node_call_run calls on_end, and not while it iterates over sockets or peers.
@@ -113,6 +114,21 @@ void node_call_deinit(struct node_call *call) {
 static bool is_unwanted(struct shard *shard, struct node_call *call) {
     return call != NULL && call->is_wanted != NULL &&
            !call->is_wanted(shard, call, call->socket != NULL ? call->socket->input.cap : 0);
+}
+
+/* `call` is NULL if it has been cancelled. `silent_ms` is how long it has waited while a probe or the lookup of its
+ * node's name was unanswered. */
+static bool must_end(struct shard *shard, struct node_call *call, int64_t silent_ms,
+                     enum node_call_status *status_out) {
+    *status_out = NODE_CALL_UNREACHABLE;
+    if (call == NULL || atomic_load(&shard->server->is_stopping))
+        return true;
+    *status_out = NODE_CALL_UNWANTED;
+    if (is_unwanted(shard, call))
+        return true;
+    *status_out = NODE_CALL_SILENT;
+    return silent_ms >= config_cluster(shard->engine.config)->cluster_node_timeout ||
+           (call->silence_ms != 0 && silent_ms >= call->silence_ms);
 }
 
 /* If `input` begins with the header of a bulk string of at most `bytes_max`, makes room for the whole string. */
@@ -263,6 +279,20 @@ static bool can_get_socket(const struct shard *shard, const struct node_peer *pe
                                      atomic_load(&shard->server->conn_count));
 }
 
+/* Tries again in a moment, unless the call has waited as long as it would for a silent node. */
+static void await_lookup(struct shard *shard, struct node_call *call) {
+    int64_t at_ms = now_ms(shard);
+    if (call->unresolved_since_ms == 0)
+        call->unresolved_since_ms = at_ms;
+    enum node_call_status status;
+    if (must_end(shard, call, at_ms - call->unresolved_since_ms, &status)) {
+        end_call(shard, call, status);
+        return;
+    }
+    call->send_at_ms = at_ms + 1;
+    link_push_back(&shard->node_calls->unsent, &call->link);
+}
+
 static void send_call(struct shard *shard, struct node_peer *peer, struct node_call *call) {
     link_remove(&call->link);
     bool has_room = can_get_socket(shard, peer, call);
@@ -270,8 +300,7 @@ static void send_call(struct shard *shard, struct node_peer *peer, struct node_c
         call->socket = open_socket(shard, peer);
     if (call->socket == NULL && has_room &&
         resolver_is_pending(&shard->node_calls->resolver, call->node.ip)) {
-        call->send_at_ms = now_ms(shard) + 1;
-        link_push_back(&shard->node_calls->unsent, &call->link);
+        await_lookup(shard, call);
         return;
     }
     if (call->socket == NULL) {
@@ -315,6 +344,7 @@ void node_call_start(struct shard *shard, struct node_call *call) {
     shard_assert_baton(shard);
     must(call->socket == NULL && !link_is_linked(&call->link)); /* I1 */
     call->send_at_ms = call->delay_ms != 0 ? now_ms(shard) + call->delay_ms : 0;
+    call->unresolved_since_ms = 0;
     link_push_back(&shard->node_calls->unsent, &call->link);
     wake(shard);
 }
@@ -366,24 +396,15 @@ static void start_probe(struct shard *shard, struct node_peer *peer) {
     node_call_start(shard, &peer->probe);
 }
 
-/* `call` is NULL if it has been cancelled. `silent_ms` is how long it has waited while a probe was unanswered. */
-static bool must_end(struct shard *shard, const struct node_peer *peer, struct node_call *call,
-                     int64_t silent_ms, enum node_call_status *status_out) {
-    *status_out = NODE_CALL_UNREACHABLE;
-    if (call == NULL || atomic_load(&shard->server->is_stopping))
-        return true;
-    *status_out = NODE_CALL_UNWANTED;
-    if (is_unwanted(shard, call))
-        return true;
-    *status_out = NODE_CALL_SILENT;
-    return peer->probed_ms != 0 && (silent_ms >= config_cluster(shard->engine.config)->cluster_node_timeout ||
-                                    (call->silence_ms != 0 && silent_ms >= call->silence_ms));
+/* How long a call that has waited since `since_ms` has seen a probe unanswered. -1 if none is. */
+static int64_t unanswered_ms(const struct node_peer *peer, int64_t since_ms, int64_t at_ms) {
+    return peer->probed_ms != 0 ? at_ms - MAX_OF(peer->probed_ms, since_ms) : -1;
 }
 
 static void check_busy_socket(struct shard *shard, struct node_socket *socket, int64_t at_ms) {
     struct node_peer *peer = socket->peer;
     enum node_call_status status;
-    if (must_end(shard, peer, socket->call, at_ms - MAX_OF(peer->probed_ms, socket->since_ms), &status))
+    if (must_end(shard, socket->call, unanswered_ms(peer, socket->since_ms, at_ms), &status))
         release_socket(socket, status);
     else if (at_ms - MAX_OF(peer->heard_ms, socket->since_ms) >= PROBE_AFTER_MS)
         start_probe(shard, peer);
@@ -398,7 +419,7 @@ void node_call_tick(struct shard *shard) {
             check_busy_socket(shard, socket, at_ms);
         enum node_call_status status;
         LINK_FOR_EACH_SAFE (struct node_call, call, &peer->waiting, link)
-            if (must_end(shard, peer, call, at_ms - MAX_OF(peer->probed_ms, call->send_at_ms), &status))
+            if (must_end(shard, call, unanswered_ms(peer, call->send_at_ms, at_ms), &status))
                 end_call(shard, call, status);
         peer_pool_trim(&peer->conns, UINT32_MAX);
         if (link_is_empty(&peer->busy) && peer->conns.idle_count == 0 && link_is_empty(&peer->waiting)) {

@@ -62,7 +62,8 @@ struct node_call {
     /* Private. */
     struct link link; /* while it waits to be sent, or for on_end */
     struct node_socket *socket;
-    int64_t send_at_ms; /* while it waits for its turn: since when */
+    int64_t send_at_ms;          /* while it waits for its turn: since when */
+    int64_t unresolved_since_ms; /* when it first had to wait for the lookup of its node's name; 0: never */
 };
 
 /* Borrows the call until its on_end, which never runs inside this function. */

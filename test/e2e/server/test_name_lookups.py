@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from support.cluster import create_cluster
 from support.preload import build_library
 from support.wait import let_time_pass, wait_until
 
@@ -38,3 +39,13 @@ def test_a_shutdown_does_not_wait_for_lookups(new_server, held):
     client.send("SHUTDOWN", "NOSAVE")
     assert server.wait_for_exit() == 0 and "exiting immediately" not in server.log()
     assert server.start().client()("GET", "k") == b"v"
+
+
+def test_a_search_gives_up_on_a_node_whose_name_is_still_being_looked_up(new_server, held):
+    first, second = create_cluster(new_server, 2, shards=1, args={"cluster-node-timeout": 60000})
+    assert first.client.do("FT.CREATE i SCHEMA n NUMERIC") == "OK"
+    assert second("CONFIG", "SET", "cluster-announce-ip", "held.test") == "OK"
+    wait_until(lambda: first.nodes()[second.id].address.startswith("held.test:"))
+    reply = first.client.do("FT.SEARCH i * TIMEOUT 200")
+    assert held.exists()
+    assert reply.code == "CLUSTERDOWN" and "does not answer" in str(reply)
