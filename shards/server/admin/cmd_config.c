@@ -119,6 +119,19 @@ static void config_log_notes(const struct server *server, const struct config_id
     config_warnings_log(server, changed);
 }
 
+/* Once ACL SETUSER has removed the password of `default`, even an unchanged `requirepass` is a change. */
+static void config_restore_password(struct server *server, const struct config_pair *pairs, size_t count,
+                                    struct config_ids *changed) {
+    unsigned id = config_id_of("requirepass");
+    for (size_t i = 0; i < count; i++) {
+        if (config_find(pairs[i].name) != id || pairs[i].value.len == 0 ||
+            !acl_users_default(server->acl->users)->is_nopass)
+            continue;
+        acl_update_password(server);
+        config_ids_add(changed, id);
+    }
+}
+
 /* The result of CONFIG SET on shard 0. */
 struct config_outcome {
     struct buf error;             /* the reply, if it failed */
@@ -139,6 +152,8 @@ static void config_change_master(struct shard *shard, const struct conn *conn, c
         .owner = server, .apply = live_config_apply, .caller_is_local = conn && conn_is_local(conn)};
     bool is_set = config_set(server->config, pairs, count, &apply, &changed, &outcome->error);
     live_config_finish(server, is_set);
+    if (is_set)
+        config_restore_password(server, pairs, count, &changed);
     if (is_set && !config_ids_is_empty(&changed)) {
         config_log_notes(server, &changed);
         for (size_t i = 0; conn && i < COUNT_OF(changed.words); i++)

@@ -131,3 +131,14 @@ def test_a_sentinel_never_removes_its_password(new_node):
     assert logged_in(node).pipeline("ACL SETUSER default nopass", "SENTINEL FLUSHCONFIG") == ["OK", "OK"]
     assert "requirepass is still set" in node.log()
     assert passwords(restart(node)) == ["s3cret"]
+
+
+def test_setting_the_same_password_again_closes_an_opened_server(new_node):
+    node = new_node(["requirepass s3cret"]).start()
+    client = logged_in(node)
+    assert client("ACL", "SETUSER", "default", "nopass") == "OK"
+    assert client("CONFIG", "SET", "requirepass", "s3cret") == "OK"
+    assert passwords(node) == ["s3cret"]
+    assert client("ACL", "SETUSER", "default", ">0ther") == "OK"
+    assert client("CONFIG", "SET", "requirepass", "s3cret") == "OK"
+    assert passwords(node) == ["s3cret", "0ther"]
