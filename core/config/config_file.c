@@ -194,17 +194,20 @@ static const char *nearest_directive(struct bytes typed) {
     return nearest;
 }
 
-/* Messages omit what follows the '=' of "name=value", since it may be a password. */
-static struct bytes up_to_equals(struct bytes word) {
-    const char *equals = word.len ? memchr(word.ptr, '=', word.len) : NULL;
-    return equals ? bytes_of(word.ptr, (size_t)(equals - word.ptr)) : word;
+/* Messages omit the value of "name=value", "name:value" or a quoted "name value", since it may be a password. */
+static struct bytes up_to_separator(struct bytes word) {
+    size_t len = 0;
+    while (len < word.len && word.ptr[len] != '=' && word.ptr[len] != ':' &&
+           !text_lines_is_blank(word.ptr[len]))
+        len++;
+    return bytes_of(word.ptr, len);
 }
 
 /* Explains an unknown directive, and suggests the nearest known one. The message begins with Redis's words, which tools
  * look for. */
 static bool reject_unknown(const struct parser *parser, struct bytes word, struct buf *why) {
     const char *dashes = is_command_line(parser) ? "--" : "";
-    struct bytes name = up_to_equals(word);
+    struct bytes name = up_to_separator(word);
     bool is_known = config_find(name) != CONFIG_COUNT || find_statement(name);
     const char *nearest = nearest_directive(name);
     config__reject(why, "Bad directive or wrong number of arguments:");
@@ -212,9 +215,14 @@ static bool reject_unknown(const struct parser *parser, struct bytes word, struc
         buf_printf(why, " there is no directive '%.*s'.", (int)name.len, name.ptr);
     if (!is_known && nearest)
         buf_printf(why, " Did you mean '%s%s'?", dashes, nearest);
-    if (name.len != word.len && nearest)
-        buf_printf(why, " %s a space instead of '=': %s%s VALUE", is_known ? "use" : "Also use", dashes,
-                   nearest);
+    if (name.len == word.len || nearest == NULL)
+        return false;
+    char separator = word.ptr[name.len];
+    if (text_lines_is_blank(separator))
+        buf_printf(why, " %s the name out of the quotes", is_known ? "keep" : "Also keep");
+    else
+        buf_printf(why, " %s a space instead of '%c'", is_known ? "use" : "Also use", separator);
+    buf_printf(why, ": %s%s VALUE", dashes, nearest);
     return false;
 }
 

@@ -80,6 +80,8 @@ def test_a_mistyped_line_of_the_configuration_is_explained(tmp_path):
                         ("rename-command KEYS k # slow", "Move the comment"),
                         ("user app on >s3cret # web", "Move the comment"),
                         ("sentinel auth-pass m s3cret # old", "Move the comment"),
+                        ("requirepass:s3cret", "use a space instead of ':'"),
+                        ('"requirepass s3cret"', "keep the name out of the quotes"),
                         (f"requirepass{NO_BREAK}s3cret", "no-break space"),
                         (f"{NO_BREAK}requirepass s3cret", "no-break space"),
                         (f"requirepass s3cret{NO_BREAK}", "no-break space"),
