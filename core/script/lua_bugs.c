@@ -8,7 +8,7 @@
  *   1e64c139  nested closing of coroutines is not counted    lua_bugs_mark_to_close
  *   3fe7be95  __close overwrites a message handler           lua_bugs_mark_to_close
  *   983bc433  a weak __newindex table is freed in a write    lua_bugs_insert
- *   0f781f83  no barrier if a table is its own __newindex    lua_operators_find
+ *   0f781f83  no barrier if a table is its own __newindex    lua_bugs_note_newindex
  *   1b0f943d  the new metatable of a weak table is freed     lua_bugs_prepare_setmetatable
  *   8511e90b  a finalizer finds no room on the stack         lua_bugs_protected_call
  *   f4f4968f  half a metatable for buffers, out of memory    lua_bugs_open
@@ -145,15 +145,37 @@ enum { MARKS_WHITE = 1 << 3 | 1 << 4, MARKS_BLACK = 1 << 5 };
 LUA_WRAP(luaH_finishset, void, lua_bugs_insert, lua_State *, void *, const struct lua_value *,
          const struct lua_value *, struct lua_value *);
 
-/* Adds a key to a table. That can run the collector, so the table is kept in one of the stack's reserved slots. */
-ATTR_USED void lua_bugs_insert(lua_State *L, void *table, const struct lua_value *key,
-                               const struct lua_value *slot, struct lua_value *value) {
+/* The table that Lua has last found as a __newindex. It may have been freed since. In the default TLS model, each
+ * insertion would save its registers to read this. */
+static thread_local struct lua_value last_newindex __attribute__((tls_model("initial-exec")));
+
+/* If a metatable is its own __newindex, an assignment can overwrite that field. Lua reads the field again afterwards,
+ * to tell the collector which table has changed. So it gets a copy, which it uses before any other code runs. */
+const struct lua_value *lua_bugs_note_newindex(const struct lua_value *found) {
+    if (found == NULL || (found->tag & TAG_TYPE_MASK) != LUA_TTABLE)
+        return found;
+    last_newindex = (struct lua_value){.as = found->as, .tag = found->tag};
+    return &last_newindex;
+}
+
+/* Keeps the table in one of the stack's reserved slots meanwhile. */
+static ATTR_NOINLINE void insert_anchored(lua_State *L, void *table, const struct lua_value *key,
+                                          const struct lua_value *slot, struct lua_value *value) {
     struct lua_state_head *state = (struct lua_state_head *)L;
     state->top->as.object = table;
     state->top->tag = LUA_TTABLE | TAG_COLLECTABLE;
     state->top++;
     lua_bugs_insert_real(L, table, key, slot, value);
     state->top--;
+}
+
+/* Adds a key to a table, which can run the collector. Only a __newindex table may have no strong reference then. */
+ATTR_USED void lua_bugs_insert(lua_State *L, void *table, const struct lua_value *key,
+                               const struct lua_value *slot, struct lua_value *value) {
+    if (LIKELY(table != last_newindex.as.object))
+        lua_bugs_insert_real(L, table, key, slot, value);
+    else
+        insert_anchored(L, table, key, slot, value);
 }
 
 static unsigned color_of(lua_State *L, int index) {

@@ -4,6 +4,7 @@
 #include "core/script/lua_operators.h"
 
 #include "core/base/attr.h"
+#include "core/script/lua_bugs.h"
 #include "core/script/lua_internals.h"
 #include "core/script/lua_stack.h"
 
@@ -121,18 +122,10 @@ ATTR_USED void lua_operators_call(lua_State *L, const struct lua_value *function
         lua_operators_call_real(L, function, a, b, result);
 }
 
-static thread_local struct lua_value operators_newindex;
-
-/* If a metatable is its own __newindex, an assignment can overwrite that field. Lua reads the field again afterwards,
- * to tell the collector which table has changed. So it gets a copy, which it uses before any other code runs. */
 ATTR_USED const struct lua_value *lua_operators_find(void *metatable, enum lua_event event, void *name) {
-    if (event != EVENT_NEWINDEX)
-        return event == EVENT_LEN ? NULL : lua_operators_find_real(metatable, event, name);
-    const struct lua_value *found = lua_operators_find_real(metatable, event, name);
-    if (found == NULL || type_of(found) != LUA_TTABLE || found->as.object != metatable)
-        return found;
-    operators_newindex = (struct lua_value){.as = found->as, .tag = found->tag};
-    return &operators_newindex;
+    if (event == EVENT_NEWINDEX)
+        return lua_bugs_note_newindex(lua_operators_find_real(metatable, event, name));
+    return event == EVENT_LEN ? NULL : lua_operators_find_real(metatable, event, name);
 }
 
 static int check_set_metatable(lua_State *L) {
