@@ -210,7 +210,7 @@ enum {
     CONN_SEND_EARLY_BYTES = 128 << 10,     /* per-shard total that triggers early sends */
     CONN_OUTPUT_BLOCK_BYTES = 1 << 20,     /* output size at which a new block starts */
     CONN_REPLY_INITIAL_ESTIMATE_BYTES = 256 << 10,
-    CONN_READ_AHEAD_MAX_BYTES = 1 << 20,   /* read-ahead limit after a slow command or during CLIENT PAUSE */
+    CONN_READ_AHEAD_MAX_BYTES = 1 << 20,   /* read-ahead limit while a connection waits for the server */
     CONN_TURN_READ_AHEAD_BYTES = 64 << 10, /* read-ahead limit while waiting for a turn */
 };
 

@@ -337,6 +337,9 @@ static bool conn_defer_for_eviction(struct conn *conn) {
 static size_t conn_read_ahead_bytes(const struct conn *conn) {
     if (conn->blocked_client)
         return conn->host->query_max_bytes;
+    if (conn->postponement == CONN_POSTPONED &&
+        !conn_is_over_query_limit(conn)) /* which is low before a login */
+        return conn->host->query_max_bytes;
     if (conn->is_waiting_for_turn)
         return CONN_TURN_READ_AHEAD_BYTES;
     bool is_postponed = conn->postponement != CONN_NOT_POSTPONED;

@@ -160,6 +160,7 @@ def leave(server, admin, first, *rest):
 
 KINDS_OF_WORK = [
     [("BLPOP", QUEUE, 0)],
+    [("BLPOP", QUEUE, 0), ("SET", COUNTER, bytes(2 << 20))],  # the end of its input lies far behind
     [("LPOP", QUEUE), ("INCR", COUNTER)],
     [("EVAL", "return redis.call('incr', KEYS[1])", 1, COUNTER)],
     [("MULTI",), ("INCR", COUNTER), ("EXEC",)],
