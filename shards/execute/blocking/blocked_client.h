@@ -74,8 +74,8 @@ enum blocked_client_mode {
     /* Any of its keys, on several shards, can serve it: the owner of the ready key runs it on that key only
      * (BLPOP). */
     BLOCKED_CLIENT_PER_KEY,
-    /* The coordinator runs it on lent keys (BLMOVE or XREAD across shards). After a lone XADD, the owner runs an XREAD
-     * on that key only. */
+    /* The coordinator runs it on lent keys (BLMOVE or XREAD across shards). If a request on one shard has made only
+     * one stream of an XREAD ready, the owner runs it on that key only. */
     BLOCKED_CLIENT_TXN,
 };
 

@@ -25,7 +25,7 @@ struct wait_queue {
     struct blocked_client *newly_blocked; /* created by the running transaction */
     bool is_serving;
     bool holds_locks;              /* while serving: the ready keys may be used even if locked */
-    bool follows_lone_add;         /* while serving: one XADD, outside any transaction, is the cause */
+    bool has_local_cause;          /* while serving: the waking request has changed no other shard */
     struct engine *const *stopped; /* during wait_queue_serve_stopped: its argument; else NULL */
 
     struct hashtable keys; /* struct wait_queue_key */

@@ -181,10 +181,15 @@ static bool waits_at_gate(const struct shard *shard, const struct blocked_client
     return gate_check(shard, GATE_FOR_UNBLOCKED, w->request.command->flags, NULL) == GATE_WAIT;
 }
 
-/* True for an XREAD whose other streams the waking command cannot have changed. It is served with the ready stream
- * alone, because by the time of a later retry the next command may have deleted or trimmed the entry. */
-static bool has_one_ready_stream(const struct shard *shard, const struct blocked_client *w) {
-    return shard->wait_queue->follows_lone_add && !(w->request.command->flags & CMD_WRITE);
+/* True for an XREAD of which the waking request has made no stream ready but the one being served. It is served with
+ * that stream alone, because by the time of a later retry the next command may have deleted or trimmed the entry. */
+static bool has_one_ready_stream(const struct shard *shard, const struct blocked_client_part *part) {
+    if (!shard->wait_queue->has_local_cause || (part->client->request.command->flags & CMD_WRITE))
+        return false;
+    for (const struct wait_queue_entry *e = part->entries; e < part->entries + part->entry_count; e++)
+        if (link_is_linked(&e->link) && link_is_linked(&e->key->ready))
+            return false;
+    return true;
 }
 
 /* Retries the client now if possible. Returns false if the retry is pending instead. */
@@ -197,7 +202,7 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         try_to_serve(shard, part, NULL);
         return true;
     }
-    if (w->mode == BLOCKED_CLIENT_TXN && has_one_ready_stream(shard, w)) {
+    if (w->mode == BLOCKED_CLIENT_TXN && has_one_ready_stream(shard, part)) {
         try_to_serve(shard, part, &entry->name);
         return true;
     }
@@ -277,12 +282,11 @@ void wait_queue_serve(struct shard *shard) {
         serve_all(shard, true);
 }
 
-/* No command of that group adds to several streams. But one from the primary may be a piece of its transaction. */
+/* A command from the stream of one of the primary's shards may be a piece of a larger transaction. */
 void wait_queue_serve_after(struct shard *shard, const struct request *cause) {
-    shard->wait_queue->follows_lone_add =
-        cause->command->group == GROUP_STREAM && !(cause->flags & REQUEST_FROM_PRIMARY);
+    shard->wait_queue->has_local_cause = cause->to.fanout == NULL && !(cause->flags & REQUEST_IS_STREAMED);
     wait_queue_serve(shard);
-    shard->wait_queue->follows_lone_add = false;
+    shard->wait_queue->has_local_cause = false;
 }
 
 void wait_queue_serve_stopped(struct shard *shard, struct engine *const *engines) {

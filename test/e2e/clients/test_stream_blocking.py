@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from support.replication import wait_for_replicas
 from support.resp import Map, info_dict
 from support.wait import wait_for_blocked
 
@@ -69,6 +70,34 @@ def test_a_reader_of_several_streams_gets_an_entry_that_the_next_command_removes
     reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", *KEYS, *["$"] * len(KEYS))
     client.pipeline(f"XADD {KEYS[0]} 1-1 a 1", next_write.format(KEYS[0]))
     assert ids(reader.reply()) == {KEYS[0].encode(): [b"1-1"]}
+
+
+@pytest.mark.parametrize("add", [["MULTI", "XADD {} 1-1 a 1", "EXEC"], [f'EVAL "{ADD_TO_ALL.format("KEYS")}" 1 {{}}']],
+                         ids=["transaction", "script"])
+def test_a_reader_of_several_streams_gets_the_entry_of_a_transaction_before_its_removal(server, client, add):
+    """Source: Redis 8.12.2."""
+    for key in KEYS:
+        reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", *KEYS, *["$"] * len(KEYS))
+        client.pipeline(*[line.format(key) for line in add], f"DEL {key}")
+        assert ids(reader.reply()) == {key.encode(): [b"1-1"]}
+
+
+def test_a_reader_of_several_shards_gets_both_streams_that_a_transaction_adds_to_on_one(server, client):
+    both = ["{tag}a", "{tag}b"]
+    reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", *both, *KEYS, *["$"] * (len(both) + len(KEYS)))
+    client.pipeline("MULTI", *[f"XADD {key} 1-1 a 1" for key in both], "EXEC")
+    assert ids(reader.reply()) == {key.encode(): [b"1-1"] for key in both}
+
+
+def test_a_reader_on_a_replica_gets_all_streams_of_a_transaction(new_server):
+    primary, replica = new_server(shards=4), new_server(shards=4)
+    client = primary.client()
+    replica.client()("REPLICAOF", "127.0.0.1", primary.port)
+    wait_for_replicas(client, 1)
+    assert client.pipeline("SET synced 1", "WAIT 1 0") == ["OK", 1]
+    reader = start_blocked(replica, "XREAD", "BLOCK", "0", "STREAMS", *KEYS, *["$"] * len(KEYS))
+    client.pipeline("MULTI", *[f"XADD {key} 1-1 a 1" for key in KEYS], "EXEC")
+    assert ids(reader.reply()) == {key.encode(): [b"1-1"] for key in KEYS}
 
 
 def test_entries_below_the_id_do_not_unblock(server, client):
