@@ -9,7 +9,10 @@
  *
  * While min-replicas-to-ack is being turned on, writes wait for replicas at once, but elections protect them only
  * once those are members. A replica that is away meanwhile is no member, and can be promoted if all members are
- * down. When they return they replace it, and its writes are lost, unless a second such replica follows it. */
+ * down. When they return they replace it, and its writes are lost, unless a second such replica follows it.
+ *
+ * A member that is away while the setting goes to 0 still asks for a proof, until it or its elector hears of that. If
+ * it is also away when the setting returns, it is no longer a member. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "core/base/num.h"
 

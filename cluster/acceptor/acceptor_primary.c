@@ -11,7 +11,13 @@
  *
  * A primary is *supervised* (I14) while a Basalt sentinel has recently asked it, or while its cluster is up and a
  * majority of the primaries has answered since its start. Otherwise nobody would replace it, or somebody already
- * has. */
+ * has.
+ *
+ * A dissolved group that gets the setting again refuses writes while its primary is not supervised. A cluster primary
+ * that is cut off counts as supervised until its node timeout. If an operator forces a failover in that time, and turns
+ * the setting on at the old primary and one of its replicas, these two later overrule the successor. A volume snapshot
+ * looks like a crash, so a primary that is restored from one fetches its replicas' later data, unless REPLGROUP
+ * ACCEPT-DATA comes first. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "cluster/acceptor/elector.h"
 

@@ -1,5 +1,8 @@
 /* commands.c: the subcommands of CLUSTER about membership and ownership. Each validates everything before it changes
- * anything. Tools match the error texts, so they are those of Redis. */
+ * anything. Tools match the error texts, so they are those of Redis.
+ *
+ * ADDSLOTS, DELSLOTS and BUMPEPOCH are an operator's overrides, and take effect without a confirmed slot record
+ * (moves.c). */
 #include "cluster/gossip/describe.h"
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/health.h"

@@ -20,7 +20,9 @@
  *
  * A primary that is superseded, or has been unable to serve for a node timeout, *resigns*: it broadcasts FAIL about
  * itself. That takes the cluster down until the election, so it does so only if the other primaries are a majority and
- * a replica is likely to win. */
+ * a replica is likely to win.
+ *
+ * A replica does not migrate to another primary by itself under min-replicas-to-ack. */
 #include "cluster/gossip/failover.h"
 
 #include "cluster/gossip/fencing.h"

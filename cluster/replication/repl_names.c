@@ -11,7 +11,12 @@
  *
  * Redis propagates the name that the client used, and a primary cannot see a replica's rename-command lines. So until
  * repl-command-names states them, a renamed command counts as one that stock replicas lack. Basalt nodes compare
- * only a digest of their new names, which may be secret. */
+ * only a digest of their new names, which may be secret.
+ *
+ * Names are *exchanged* if one command has the original name of another, which then means one command from Redis and
+ * the other from Basalt. Tools and BACKUP still get the stream of such a server, with the original names. Unapplied
+ * writes and slot migrations to Basalt have no offsets to keep, and always use the original names. A restart with
+ * another digest drops the backlog. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"

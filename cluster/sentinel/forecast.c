@@ -1,4 +1,7 @@
-/* forecast.c: adds the sentinels' own votes to the elector's forecast, and sends that to the data nodes. */
+/* forecast.c: adds the sentinels' own votes to the elector's forecast, and sends that to the data nodes.
+ *
+ * The forecast does not affect readiness, because clients can use a node that could not be replaced. Without
+ * min-replicas-to-ack, CKQUORUM ignores it, because start-up scripts wait for its OK before there are replicas. */
 #include "cluster/sentinel/forecast.h"
 
 #include "cluster/sentinel/address.h"

@@ -1,5 +1,10 @@
 /* replicas.c: ranks replicas for promotion, and points replicas at their primary. The replies to a reconfiguration are
- * ignored; its result is read from the next INFO. */
+ * ignored; its result is read from the next INFO.
+ *
+ * A sentinel normally waits before it corrects a node's role, because a peer may just have promoted the node. It does
+ * not wait for a *stray*: a node that has just been introduced, or has restarted while the sentinel hears enough of its
+ * peers. Replicas without an offset are compared by the times of their AOFs. That is only an estimate: it depends on
+ * the clocks, and a rewrite or an earlier start also changes the files. */
 #include "cluster/sentinel/replicas.h"
 
 #include "cluster/acceptor/elector.h"

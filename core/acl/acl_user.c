@@ -1,7 +1,10 @@
 /* acl_user.c: applies authentication rules, roles and parenthesized selectors; other rules go to the root selector.
  *
  * Passwords are stored as SHA-256 hashes. Authentication always compares against all of them, so that timing does
- * not reveal which one matched. */
+ * not reveal which one matched.
+ *
+ * Users point to their roles, because a lookup in each check would slow every command. ACL SETROLE pays instead: it
+ * occupies shard 0 for a time that grows with the role's users. A user with an unlimited role skips all checks. */
 #include "core/acl/acl_user.h"
 
 #include "core/acl/acl_describe.h"

@@ -2,7 +2,9 @@
  * zeroed block, are left for the parser to refuse.
  *
  * If the record does not fit on the disk, CONFIG REWRITE and ACL SAVE fail. nodes.conf and sentinel.conf are
- * overwritten without it, because a failover needs them; a power cut can then tear them. */
+ * overwritten without it, because a failover needs them; a power cut can then tear them.
+ *
+ * A second file for the new text would need a writable directory that outlives a container. */
 #include "core/config/config_redo.h"
 
 #include "core/base/digest/crc64.h"

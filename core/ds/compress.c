@@ -4,7 +4,10 @@
  * larger inputs are not compressed and larger claimed outputs are rejected.
  *
  * Its compressor serves only replies, because it has a table of 256 KiB on the stack. The table would stay resident in
- * the thread of every shard that has ever saved a snapshot. */
+ * the thread of every shard that has ever saved a snapshot.
+ *
+ * compress_pack has a table of at most 16 KiB, which follows the size of the input. It is faster than liblzf, and packs
+ * long texts slightly worse. */
 #include "core/ds/compress.h"
 
 #include "core/base/min_max.h"

@@ -13,7 +13,10 @@
  *       stream's flags mean the same as without TLS. Only TLS's own messages wait in `out`.
  *   I3  Ciphertext that the backend borrows belongs to the io until a later poll has returned. An idle stream has no
  *       buffers.
- *   I4  The thread's OpenSSL error queue is empty between calls; SSL_get_error depends on that. */
+ *   I4  The thread's OpenSSL error queue is empty between calls; SSL_get_error depends on that.
+ *
+ * With TLS, a large value is copied twice more in each direction. A handshake step delays the shard's other clients by
+ * up to about a millisecond with RSA-2048. */
 #include "core/io/io_tls.h"
 
 #include "core/base/buf.h"

@@ -20,7 +20,9 @@
  *   I1  The root of a large document is a reference. A small document has no references.
  *   I2  text_bound is the json_write_bound of the root, so that a snapshot can write a length before the text.
  *   I3  The bytes of a long string never change. The string only grows into the spare room of its block. Neither a
- *       snapshot nor a script's rollback looks at that room, because the length is stored in the reference. */
+ *       snapshot nor a script's rollback looks at that room, because the length is stored in the reference.
+ *
+ * Documents share no names, so each stores those of its members. */
 #include "core/base/min_max.h"
 #include "core/json/json_doc_internal.h"
 #include "core/json/json_string.h"

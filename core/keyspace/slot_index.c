@@ -1,6 +1,9 @@
 /* slot_index.c: a prefix set for each slot.
  *
- * A change follows three pointers that are rarely cached, so changes are applied in batches, whose misses overlap. */
+ * A change follows three pointers that are rarely cached, so changes are applied in batches, whose misses overlap.
+ *
+ * The index changes only when a key is created or deleted, which it makes a little more expensive. Lookups do not use
+ * it. */
 #include "core/keyspace/slot_index.h"
 
 static struct prefix_set *keys_find(const struct slot_index *index, unsigned slot) {

@@ -12,7 +12,9 @@
  *               else, up to LISTED_MAX set bits: 2 for each
  *               else: CONTAINER_BYTES of bits, the lowest first
  *
- *   I1  Containers and their bits ascend, so the work is bounded by the input plus `len`. */
+ *   I1  Containers and their bits ascend, so the work is bounded by the input plus `len`.
+ *
+ * The CRoaring library would allocate outside the memory account. */
 #include "core/rdb/rdb_roaring.h"
 
 enum {

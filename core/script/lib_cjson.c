@@ -7,7 +7,10 @@
  *       and the wrapper then frees the buffer.
  *   I3  Nesting is at most CJSON_DEPTH_MAX levels, as under Lua 5.1.
  *
- * A wrapper calls the library function in its own Lua frame, so errors name the script's line, as in Redis. */
+ * A wrapper calls the library function in its own Lua frame, so errors name the script's line, as in Redis.
+ *
+ * Encoding needs twice the size of the text, for the buffer and for the result. The room for escapes limits a string to
+ * about 178 MB. */
 #include "core/base/attr.h"
 #include "core/base/buf.h"
 #include "core/base/bytes.h"

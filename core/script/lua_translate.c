@@ -16,7 +16,9 @@
  *
  * The parser also feeds the proof of script_keys.h. An expression whose value it does not pass on counts as unknown.
  *
- * After an error the source yields only TOKEN_END, which ends every loop here. */
+ * After an error the source yields only TOKEN_END, which ends every loop here.
+ *
+ * Each `%` costs a function call. */
 #include "core/script/lua_translate.h"
 
 #include "core/base/dynarray.h"

@@ -18,7 +18,11 @@
  *       does not make the search longer and longer.
  *
  * For a shared hash, `rows` holds only the positions of the values. Many changes of size turn it into a listpack until
- * the end; a few are made directly. A table needs only prefetching. */
+ * the end; a few are made directly. A table needs only prefetching.
+ *
+ * A listpack with field TTLs is sorted by expiry, so changes field by field would take quadratic time. The finder of
+ * listpack.h cannot help, because removing or moving a row ends its use. A table for every hash with TTLs, as in
+ * Valkey, would take more memory, and lose the order of Redis's listpackex. */
 #include "core/value/hash_batch.h"
 
 #include "core/base/mem.h"

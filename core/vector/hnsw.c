@@ -24,7 +24,9 @@
  * Edges are reciprocal (I1) because Redis loads no other graph. A removal therefore finds all who link to the node, and
  * needs no tombstones. Equal vectors form a chain that hangs from the first of them; linked like others, they would
  * fill the lists around them. The same commands build the same graph on every CPU: floats are added in a fixed order,
- * without fused multiply-add, and a node's level is a hash of its name. */
+ * without fused multiply-add, and a node's level is a hash of its name.
+ *
+ * An edge does not store its distance, which would take half as much memory again. */
 #include "core/vector/hnsw.h"
 
 #include "core/base/rng.h"

@@ -18,7 +18,13 @@
  * unique greatest cut. Transactions before the last common marker are complete by definition, so only the frames after
  * it, a segment's *tail*, are examined. That is about a second's worth.
  *   I1  Transaction ids are unique within a generation; recovery continues above the highest one seen.
- *   I2  Rule 3 only ever shortens a tail, so the repetition ends. */
+ *   I2  Rule 3 only ever shortens a tail, so the repetition ends.
+ *
+ * A power loss can leave exactly the files of a process crash at an earlier instant. All whole transactions are then
+ * kept, so even of an acknowledged pipeline a later write may survive without an earlier one on another shard. A copy
+ * needs --fix-aof if the copier has read a part of a frame and was then overtaken by the writer. A copy that is
+ * restored over the files it was taken from keeps their identity, so it can look like a power loss, and lack its last
+ * 100 ms. */
 #include "persist/aof/aof_cut.h"
 
 #include "core/base/mem.h"

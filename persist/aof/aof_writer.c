@@ -18,7 +18,10 @@
  *   I6  Frames are never written to a range that a preallocation in flight is zeroing.
  *
  * Parallel writes would not help: they may complete out of order, and data after a gap is unusable. The other shards
- * already give the device parallel work. */
+ * already give the device parallel work.
+ *
+ * Preallocation writes zeros, because an fsync in a range from fallocate saves much less. Concurrent fsyncs of one
+ * segment would complicate the handling of errors. */
 #include "persist/aof/aof_writer.h"
 
 #include "core/base/mem.h"

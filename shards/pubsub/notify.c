@@ -6,7 +6,9 @@
  * The messages that a transaction publishes travel in the same batches, so that they keep their order with its events.
  *
  *   I1  Collected events are sent before any other message of this shard, and before the shard writes to a socket.
- *   I2  collected[i] is a batch exactly if i is in collected_for. */
+ *   I2  collected[i] is a batch exactly if i is in collected_for.
+ *
+ * Events cannot be collected for a whole iteration, because each must be sent before its command's reply. */
 #include "shards/pubsub/notify.h"
 
 #include "core/base/mem.h"

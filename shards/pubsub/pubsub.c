@@ -24,7 +24,10 @@
  *   I2  A topic's home (pubsub.h) counts the same shards as the index. It is updated under a mutex and not by message,
  *       so a global transaction, which does not process the inboxes, reads current counts.
  *   I3  client_class is CONFIG_CLASS_PUBSUB exactly while the connection has a subscription.
- *   I4  is_announced is set only if the topic has been in the index continuously since all shards acknowledged it. */
+ *   I4  is_announced is set only if the topic has been in the index continuously since all shards acknowledged it.
+ *
+ * A lone SUBSCRIBE to a new channel costs two messages per shard. Delivering during the announcement could cause the
+ * gap, and delaying PUBLISH meanwhile would make a channel's publishers wait for a slow command on any shard. */
 #include "shards/pubsub/pubsub.h"
 
 #include "core/base/keyhash.h"

@@ -6,7 +6,10 @@
  * never grows, so readers need no lock.
  *
  *   I1  A shard's bit in a row is set exactly while its private table `counts` has a node for that row.
- *   I2  A pattern's bit in prefix_lengths is set before its bit in the row. prefix_lengths never loses a bit. */
+ *   I2  A pattern's bit in prefix_lengths is set before its bit in the row. prefix_lengths never loses a bit.
+ *
+ * A shard with a pattern that starts with a wildcard gets every message, and tests it against that pattern. A smaller
+ * table would fill up, and send a message for one subscriber to most shards. */
 #include "shards/pubsub/subscriber_index.h"
 
 #include "core/base/keyhash.h"

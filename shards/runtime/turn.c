@@ -10,7 +10,10 @@
  * transaction's key, up to 1,024 of them run in a row. With io_uring, the first part of a large burst is copied in
  * one step. A replica applies its primary's rounds in batches of about four slices, and never splits a round.
  *
- * A new connection needs a few round trips before a long pipeline of remote commands runs at full speed. */
+ * A new connection needs a few round trips before a long pipeline of remote commands runs at full speed.
+ *
+ * Better estimates could not replace the exemption of short pipelines: the first command may really be slow, or the
+ * thread may be preempted. */
 #include "shards/runtime/turn.h"
 
 #include "core/base/mem.h"

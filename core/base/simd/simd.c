@@ -1,6 +1,9 @@
 /* simd.c: the vector kernels, written once for AVX2 and NEON over the operations of simd_vector.h.
  *
- * Each kernel passes what does not fill its vectors to the portable version. */
+ * Each kernel passes what does not fill its vectors to the portable version.
+ *
+ * Non-temporal stores gain nothing once they have the fence that other threads need. The union of intsets has no
+ * kernel, because that needs a sorting network for each width. */
 #include "core/base/simd.h"
 
 #include "core/base/min_max.h"

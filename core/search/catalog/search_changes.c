@@ -24,7 +24,9 @@
  *       be read. Otherwise it is in `stalled` if it has changes of lent keys, or waits for documents.
  *
  * A backlog can exceed its bound by what its writers had already routed, and one script can add any number of keys. A
- * query inside MULTI or a script cannot pause, so it first indexes the whole backlog. */
+ * query inside MULTI or a script cannot pause, so it first indexes the whole backlog.
+ *
+ * Eviction must see memory fall, so it frees the documents of evicted keys before it takes another key. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"

@@ -21,7 +21,10 @@
  *
  *   I1  The indexes under child i are less than the bound of child i + 1 and, unless i is 0, not less than its own.
  *   I2  All leaves are at the same depth. No node is empty. An inner root has at least two children.
- *   I3  `pool` accounts for every node and every cell's block. */
+ *   I3  `pool` accounts for every node and every cell's block.
+ *
+ * Fixed ranges of indexes per node, as in Redis, would cost a node for each scattered element. Values of varying length
+ * inside a leaf would make an overwrite move its neighbours. */
 #include "core/types/array/sparse_array.h"
 
 #include "core/base/min_max.h"

@@ -16,7 +16,9 @@
  *
  *   I1  The means do not decrease.
  *   I2  After a compression, count is below capacity - 1, so at least one more centroid can be inserted.
- *   I3  `weight` is the sum of the centroids' weights, and at most TDIGEST_WEIGHT_MAX. */
+ *   I3  `weight` is the sum of the centroids' weights, and at most TDIGEST_WEIGHT_MAX.
+ *
+ * An addition takes time in proportion to the compression, so it pays to add several values at once. */
 #include "core/types/tdigest/tdigest.h"
 
 #include "core/base/min_max.h"

@@ -4,7 +4,10 @@
  *   replica   gossip_moves_follow -> nodes.conf is saved -> the stream goes on, and so the record is acknowledged
  *
  * A replica waits for nodes.conf only under min-replicas-to-ack. A newer revision replaces one that is still waiting,
- * because each record is complete. */
+ * because each record is complete.
+ *
+ * The record travels as REPLCONF capa, which Redis and Valkey ignore. So all replicas share one stream, but only those
+ * of Basalt learn the record. */
 #include "core/config/sections/replication.h"
 #include "shards/cluster/gossip/gossip_internal.h"
 #include "shards/cluster/migration/migration.h"

@@ -5,7 +5,9 @@
  * latest entries are compared, and long keys are truncated. ACL LOG groups the entries of different shards in the same
  * way: it sorts them by subject and time, and merges neighbors.
  *
- *   I1  An entry's strings share one buffer, in this order: the object, the user name, the client's description. */
+ *   I1  An entry's strings share one buffer, in this order: the object, the user name, the client's description.
+ *
+ * Each shard keeps up to acllog-max-len entries, because it cannot tell which of them the merged log will show. */
 #include "shards/execute/acl/acl_log.h"
 
 #include "core/base/mem.h"

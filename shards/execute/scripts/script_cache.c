@@ -10,7 +10,10 @@
  * CACHE_IDLE_MS without use. Scripts in use are evicted only beyond the far larger caches_bytes_max.
  *
  *   I1  `bytes` is the sum of the entries' sizes and of function_bytes for the compiled ones.
- *   I2  A live entry is freed only while no script runs. Routing may add entries during a busy script. */
+ *   I2  A live entry is freed only while no script runs. Routing may add entries during a busy script.
+ *
+ * One limit would not do: a small one makes many shards compile a job queue's scripts again and again, and a large one
+ * keeps scripts that never run again. */
 #include "shards/execute/scripts/script_cache.h"
 
 #include "core/base/keyhash.h"

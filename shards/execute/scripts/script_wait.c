@@ -4,7 +4,10 @@
  *
  * While all scripts are fast, server->slow_scripts is 0, and other commands need not read the words. A waiting
  * connection stores in conn->activity.last_ms the latest start time of the scripts that it waits for. It ignores
- * scripts that start later, so a stream of scripts cannot delay it forever. */
+ * scripts that start later, so a stream of scripts cannot delay it forever.
+ *
+ * Killing a script at once would end short ones that Redis lets finish. Asking all shards about scripts before each
+ * write would double its messages. */
 #include "shards/execute/scripts/script_wait.h"
 
 #include "shards/execute/scripts/scripting.h"

@@ -12,7 +12,10 @@
  *
  * A long write takes effect before its first slice, and the slices only choose links in lists that are already
  * allocated. So it holds no place open in the logs, and cannot fail later. In MULTI and scripts, a long command runs in
- * one piece. */
+ * one piece.
+ *
+ * The searches of one vector set use one core, and a connection has one long command in flight. FLUSHALL or a drain
+ * waits for a long write, and so do all later commands of the shard. */
 #include "shards/execute/txn/incremental.h"
 
 #include "core/base/attr.h"

@@ -1,7 +1,9 @@
 /* cmd_client_kill.c: CLIENT KILL and CLIENT UNBLOCK.
  *
  * Every shard closes its matching connections, on its own thread because that touches sockets. If the caller
- * matches, it is closed after its reply. */
+ * matches, it is closed after its reply.
+ *
+ * Connections move, so an ID does not name a shard, and both commands ask all shards. */
 #include "core/base/mem.h"
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"

@@ -7,7 +7,9 @@
  * A call also ends after about COUNT deletions, 10 by default, and may delete nothing. Each deletion has the effects
  * of DEL, and reaches the AOF and the replicas as DEL, so Redis can follow. No value is read from flash. A key is
  * skipped unless one selector of the user allows RM, DEL and that key. In MULTI or a script, a call has the same
- * limits and stops all shards. */
+ * limits and stops all shards.
+ *
+ * Each shard's part runs under its shard lock, so it meets no lent key. */
 #include "core/handlers/cmd.h"
 #include "core/handlers/generic/cmd_scan.h"
 #include "shards/execute/acl/acl_enforce.h"

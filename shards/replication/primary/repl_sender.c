@@ -31,7 +31,9 @@
  *   I4  A sender that has a socket counts towards maxclients.
  *   I5  A snapshot's blocks precede the sender's records, so a replica that has no room for records still gets the
  *       whole snapshot. Until they are sent, the sender's output has nothing else.
- *   I6  The pieces of a block follow each other, so a replica can decode a stream as it arrives. */
+ *   I6  The pieces of a block follow each other, so a replica can decode a stream as it arrives.
+ *
+ * The primary holds new writes twice until the replica has loaded its snapshot: in the backlog, and in the senders. */
 #include "shards/replication/primary/repl_sender.h"
 
 #include "cluster/replication/repl_handshake.h"

@@ -18,7 +18,11 @@
  * Verifying decodes no values, which would double the work. So a file with a correct checksum but an undecodable value
  * leaves memory empty. The AOF and all saves then stay off until a sync succeeds. Meanwhile the replica buffers new
  * writes, by default up to a sixteenth of the data, and the primary holds the rest. If that buffer was full and the
- * link ended within ten seconds, the next full sync may buffer as much as Redis would. */
+ * link ended within ten seconds, the next full sync may buffer as much as Redis would.
+ *
+ * A background save is canceled before the old data is freed, because it would keep the old keys in memory. From then
+ * on, neither a lost link nor a new role cancels the load. The file gets the replication ID and offset as AUX
+ * fields. */
 #include "shards/replication/replica/replica_load.h"
 
 #include "core/base/heap.h"

@@ -6,7 +6,10 @@
  *
  *   I1  A member, or a node with min-replicas-to-ack, publishes a record from its first reply on, although its acceptor
  *       starts only once the data is loaded.
- *       Electors take a group without records for one whose failover needs no proof. */
+ *       Electors take a group without records for one whose failover needs no proof.
+ *
+ * When a primary makes way, only a replica that it has refused is promoted, because any other may have copied it, and
+ * so have the greater offset. */
 #include "shards/replication/role/repl_acceptor.h"
 
 #include "cluster/acceptor/elector.h"

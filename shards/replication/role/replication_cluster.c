@@ -1,5 +1,7 @@
 /* replication_cluster.c: lets the cluster choose the role. A pause is a demotion without a primary: unlike a pause of
- * client writes, it also stops expiry, eviction and pings, so the offset is final. */
+ * client writes, it also stops expiry, eviction and pings, so the offset is final.
+ *
+ * A manual failover that times out has therefore still disconnected the blocked clients. */
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_link.h"

@@ -11,7 +11,9 @@
  * read-modify-write on `successor`, and the one that comes second decrements.
  *
  * The graph has no cycle because shards see common groups in one order. A commit propagates through successors without
- * waiting for their shards, so a chain of groups costs one notification per shard rather than one round trip each. */
+ * waiting for their shards, so a chain of groups costs one notification per shard rather than one round trip each.
+ *
+ * A group of k shards costs O(k) atomic operations, and fewer than k messages. */
 #include "shards/request/commit/commit_group.h"
 
 #include "core/base/mem.h"

@@ -3,7 +3,10 @@
  * Nothing is removed when writes commit. A new tag takes the place of a committed one in its bucket.
  *
  *   I1  The first entry with a tag is the only one that is used for it. Unused entries have the tag 0 and the LSN 0.
- *   I2  With TAG_COUNT / WAYS buckets, only WAYS tags share a bucket, so the table grows no further. */
+ *   I2  With TAG_COUNT / WAYS buckets, only WAYS tags share a bucket, so the table grows no further.
+ *
+ * Each shard's table may grow to the full size. With equal parts of one amount, the reads of a busy hash tag would wait
+ * for the writes of other keys far more often. */
 #include "shards/request/commit/last_writes.h"
 
 #include "core/base/mem.h"

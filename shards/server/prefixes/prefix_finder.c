@@ -12,7 +12,10 @@
  * star. Numbers and hashes need a large share of the keys that have come this far. Where many keys have rare words, the
  * place holds identifiers, and a large key is just one more of them. The shortest stem wins, because a random
  * identifier may begin with letters. So `user1` and `username1` can share the group `user*`. The priorities' hash is
- * fixed, so a client can choose names that enter the sample; that changes the rows, but not their figures. */
+ * fixed, so a client can choose names that enter the sample; that changes the rows, but not their figures.
+ *
+ * A word in which a letter follows a digit never stays because of its bytes. Sizes can differ slightly with the number
+ * of shards, because hashes share their field names within a shard, and so can a group near a threshold. */
 #include "shards/server/prefixes/prefix_finder.h"
 
 #include "core/base/mem.h"

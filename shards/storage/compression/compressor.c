@@ -1,7 +1,11 @@
 /* compressor.c: compresses the exact form of a value (core/rdb/rdb_exact.h), which flash records have too.
  *
  *   I1  A shard gives up a hold only at a tick, and only if it has no use of the method. So a method that
- *       compressor_pack has returned stays valid for the rest of the iteration. */
+ *       compressor_pack has returned stays valid for the rest of the iteration.
+ *
+ * A value is compressed in one step, so a string of 1 MiB occupies its shard for a few milliseconds. A compressed
+ * string is copied for each reply, where a large plain one is shared. Once a value above 16 KiB has been compressed,
+ * GET has no constant cost, and turns measure every read (engine_reads_may_be_slow). */
 #include "shards/storage/compression/compressor.h"
 
 #include "core/base/num.h"

@@ -7,7 +7,10 @@
  *
  * A new dictionary is kept if it beats all of its database by 8 % on the eighth of the sample that was set aside. A
  * kind is hopeless if nothing saves an eighth, and its new values then get no mark. Old values keep their old
- * dictionary, which suits them best. */
+ * dictionary, which suits them best.
+ *
+ * Only a few kinds are sampled at a time, and a load may bring all values of another meanwhile. So while a kind has no
+ * dictionary, its values are also probed and sampled when they are compressed, and in a review. */
 #include "shards/storage/compression/training.h"
 
 #include "core/base/time_units.h"

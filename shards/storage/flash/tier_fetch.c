@@ -8,7 +8,11 @@
  *   I3  A decoded value is exempt from maxmemory. One that a write promotes stays so until its request has ended and
  *       others have made room (spill_admit_promoted). So no transaction or script fails for it.
  *   I4  In a transaction or script, a promoted value is exempt twice, because a small write can double its allocation.
- *       That takes the part of the charge that its record had. */
+ *       That takes the part of the charge that its record had.
+ *
+ * A busy global transaction lets the shards run in the middle of a command. The copies that it may have read are
+ * neither freed nor promoted meanwhile. Where the fetch of a lent key stops at its limit, the owner lends the stub, and
+ * the coordinator reads it. */
 #include "shards/storage/flash/tier_fetch.h"
 
 #include "core/base/mem.h"

@@ -4,7 +4,10 @@
  * of the file whose records it has seen. A range ends with its block at the latest, and takes 16 bytes.
  *
  *   I1  If a stub points into a range, and the region is not newer than the pass, the pass has output that stub.
- *       A promoted value may return to its record later, so such a record is left out of the ranges. */
+ *       A promoted value may return to its record later, so such a record is left out of the ranges.
+ *
+ * A pass skips the pieces of split values, which are read afterwards. After a start with another shard count, several
+ * shards have records in one region, and each reads all of it until it has been collected. */
 #include "shards/storage/flash/tier_pass.h"
 
 #include "core/base/keyhash.h"

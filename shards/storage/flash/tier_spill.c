@@ -6,7 +6,10 @@
  *       then grows beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
  *   I2  The keys of the movable values may stay locked. If writes or a load have waited SPILL_PATIENCE_MS for searches
  *       that find nothing, the store is closed to those values, so maxmemory-policy applies. It opens again as soon as
- *       there are others, or a search finds one. */
+ *       there are others, or a search finds one.
+ *
+ * A shard that must spill and has nothing to do looks again every millisecond. Other shards free memory without telling
+ * it, and it may be holding writes back. */
 #include "shards/storage/flash/tier_spill.h"
 
 #include "core/base/time_units.h"

@@ -7,7 +7,10 @@
  * Ties are common, because LRU counts whole seconds and all keys tie under the random policies. Among tied shards the
  * choice is random and weighted by their numbers of keys, so that each key has the same chance.
  *
- * An offer covers all databases that share one limit. Ties slightly favour the keys of a busy shard. */
+ * An offer covers all databases that share one limit. Ties slightly favour the keys of a busy shard.
+ *
+ * Key locks do not record a database, so the keys that a waiting request holds are looked up in every database when
+ * they must be evicted. */
 #include "shards/storage/memory/eviction_victim.h"
 
 #include "core/base/min_max.h"

@@ -33,7 +33,10 @@
  * counts with the size at which it left. A value on flash counts with its stub and its record, less their headers and
  * the second copy of the key, so a move never raises the usage. Defragmentation aims at the sum of the limits plus what
  * the rest of the server uses, unless that rest is the larger part: one small limit must not start urgent passes over a
- * large database that has none. */
+ * large database that has none.
+ *
+ * After SWAPDB between databases whose policies differ in kind, the keys are ranked arbitrarily until they are used
+ * again. A limit takes a few KB on each shard, and more under allkeys-auto. */
 #include "shards/storage/memory/memory_limits.h"
 
 #include "core/base/mem.h"

@@ -19,7 +19,9 @@
  * restored, so the rewrite first links them into a subdirectory. A server that finds an AOF later than its own three
  * times in a row stops replacing it, and refuses writes; two hosts that share a directory would otherwise take turns
  * and fill the disk. A crash before the rewrite loses the data, also under appendfsync always. The check sees no damage
- * past a file's header. */
+ * past a file's header.
+ *
+ * Checking the path at each write would add a lookup to every iteration of the event loop. */
 #include "shards/storage/persistence/dir_watch.h"
 
 #include "core/base/mem.h"

@@ -14,7 +14,10 @@
  * A stream or an AOF does not show its writer's settings, nor always its version: not after a partial resync, in a
  * slot migration, or without a snapshot. A write is *ambiguous* if Redis 8.12 could have given it another result. It
  * is applied as in Redis 8.8 and counted, and the first 16 keys and few later ones are logged. In a chain of
- * replicas, only the first Basalt node does that. */
+ * replicas, only the first Basalt node does that.
+ *
+ * Slices are measured in time, because a megabyte of one string loads far faster than one of sorted set members. One
+ * command of an AOF is not divided. With more shards than CPUs, INFO waits tens of milliseconds for all threads. */
 #include "shards/storage/recovery/loading.h"
 
 #include "core/base/min_max.h"

@@ -3,7 +3,9 @@
  *       unchanged.
  *   I2  An unreadable file is an error; it is never treated as missing.
  *   I3  A command in the file runs in one engine that has all earlier keys, also expired ones. Only a replica of Valkey
- *       stores such files, after a forkless full sync. So the load starts again that way at the first command. */
+ *       stores such files, after a forkless full sync. So the load starts again that way at the first command.
+ *
+ * Running the commands after all keys would let SWAPDB and FLUSHDB affect keys that came later. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
