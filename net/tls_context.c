@@ -3,6 +3,10 @@
  * All threads use the same SSL_CTX, so a session can be resumed on any shard. Each connection holds a reference to the
  * one that it was made from.
  *
+ * A CONFIG SET of any path reloads all files. If one is unusable, the error names it and gives the reason, where
+ * Redis refers to its log. With `tls-auth-clients optional`, a client may have no certificate, but one that it
+ * presents must be valid.
+ *
  *   I1  `current` is used only under the mutex, which is taken only when a connection starts.
  *   I2  A resumed session skips the certificate check. Each role therefore has its own session ID context: a session
  *       of a client without a certificate must not be accepted on the cluster bus. And a change of a directive

@@ -18,7 +18,14 @@
  *   - JSON arithmetic that lengthens a number, and TS.DEL that would make a chunk grow.
  *
  * VSETATTR, TS.CREATERULE, a stream's first XCFGSET and JSON arithmetic on several numbers get no overdraft,
- * although Redis accepts them on a full server. */
+ * although Redis accepts them on a full server.
+ *
+ * That limit on one command covers SETBIT, BITFIELD and SETRANGE; COPY, BITOP, RESTORE, SORT with STORE and whatever
+ * stores a set or sorted set; the creation of a probabilistic value; the matrix of VADD with REDUCE; and JSON writes
+ * to several paths. Its error is the usual one, which says "used memory > 'maxmemory'" even on an empty server.
+ * Commands on different shards share the amount, so any of them can be the one that is refused. If keys can be
+ * evicted, they may together add up to maxmemory before eviction has caught up. A request that stops all shards
+ * claims nothing in advance, so it can take the same free memory as another command. */
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"

@@ -9,6 +9,9 @@
  *   rename                   the old or the new version (without the first fsync, possibly a partial one)
  *   fsync of the directory   the new version
  *
+ * Each save of a snapshot and each rewrite of the AOF thus creates new files, whose mode comes from the umask, as in
+ * Redis.
+ *
  *   I1  The temporary file is renamed only after its fsync has succeeded.
  *   I2  A failed fsync is never repeated. Linux reports the error once and marks the pages clean, so a second fsync
  *       would succeed without the data.

@@ -10,7 +10,10 @@
  * I3. Each queue of an io has one worker, so its operations run in order. A worker serves only one kind of queue.
  *     That of the AOF is replaced at most once, under the lock and before its first operation.
  * I4. pending_count, under the lock, counts the operations for which a worker may still access the pool or its io.
- *     Closing waits for those alone, so another io's hung operation does not delay an idle io. */
+ *     Closing waits for those alone, so another io's hung operation does not delay an idle io.
+ *
+ * At start-up, the AOF gets one thread per shard and at most 16, and snapshots one per shard and at most 8. With the
+ * AOF on, each further shard tries to start one more. */
 #include "core/io/io_pool.h"
 
 #include "core/base/mem.h"

@@ -2,7 +2,11 @@
  *
  * mimalloc reserves 32 MiB for each thread that calls malloc, also from inside another library, and has no setting for
  * that. Its library replaces malloc because it precedes the C library in the search order; preloading the C library
- * reverses the order. */
+ * reverses the order.
+ *
+ * Preloading takes a second execution of the program, which does not work if that is set-user-ID or has file
+ * capabilities. Under a limit below 256 MiB for each shard, plus 256 MiB, the shards also share one allocator. There
+ * is then no active defragmentation, and the allocator_* fields of INFO are 0. */
 #include "core/os/address_space.h"
 
 #include "core/base/buf.h"

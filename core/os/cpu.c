@@ -7,6 +7,9 @@
  *     scheduler place them.
  *   - The shards need at most half of the cores. Several such servers on one machine would all choose the same CPUs.
  *
+ * A pinned shard is created on its CPU, and the kernel places a page on the NUMA node that first writes it. So its
+ * memory is local without any call for a memory policy, under every system call filter that allows pinning.
+ *
  *   I1  A plan has at least one shard, and at most `shards_max`. */
 #include "core/os/cpu.h"
 

@@ -1,4 +1,6 @@
-/* rdb_absent.c: the table of absent types. Source of the layouts: RedisShake's readers. */
+/* rdb_absent.c: the table of absent types. Source of the layouts: RedisShake's readers.
+ *
+ * load-error-behavior applies to files and to a replica. A client's RESTORE of such a value always fails. */
 #include "core/rdb/rdb_absent.h"
 
 #include "core/base/attr.h"

@@ -1,7 +1,10 @@
 /* frozen_entry.c: keeps a shallow copy of the entry for the reader of a frozen value.
  *
  * If the original entry is freed while it is frozen, its value stays allocated (cow_abandon), and the shallow copy
- * becomes the value's owner. */
+ * becomes the value's owner.
+ *
+ * A snapshot thus keeps only the changed blocks of a large value. It keeps a whole value that is a single listpack,
+ * or a string that outgrows its allocation. */
 #include "core/value/frozen_entry.h"
 
 #include "core/value/entry_internal.h"

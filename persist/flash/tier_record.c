@@ -1,7 +1,10 @@
 /* tier_record.c: encodes, compresses and verifies records.
  *
  * Images and encrypted data do not compress, and the attempt costs as much as the rest of a spill. After a run of
- * failures, only a sample of the values is tried, until one shrinks. */
+ * failures, only a sample of the values is tried, until one shrinks.
+ *
+ * A value is compressed only if that saves an eighth of it. Repetitive sample data therefore gives a misleadingly
+ * small flash_live_bytes. */
 #include "persist/flash/tier_record.h"
 
 #include "core/base/keyhash.h"

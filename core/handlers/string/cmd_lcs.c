@@ -8,7 +8,9 @@
  * of either string. As in Redis, a match that is not contiguous with the open run ends it without starting a new
  * one.
  *
- * Cost: O(a.len * b.len) time and memory. The table is limited to proto-max-bulk-len bytes. */
+ * Cost: O(a.len * b.len) time and memory. The table is limited to proto-max-bulk-len bytes.
+ *
+ * The table has four bytes for each pair of characters, which is 400 MB for two strings of 10,000 bytes. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/clients.h"

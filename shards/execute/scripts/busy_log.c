@@ -2,7 +2,9 @@
  *
  * The ID and the address of a connection never change, and the connection is not freed before it has its reply. So the
  * shard that runs the work logs those two at once. The name and the user can change at any time, so the connection's
- * own shard logs them in a second line. That line is missing if the client has disconnected. */
+ * own shard logs them in a second line. That line is missing if the client has disconnected.
+ *
+ * hide-user-data-from-log leaves out the second line too. */
 #include "shards/execute/scripts/busy_log.h"
 
 #include "core/base/mem.h"

@@ -22,6 +22,11 @@
  * LIST that arrived then gets its normal reply, or waits behind such a write or a script with keys on several shards.
  * While a script is busy, SHUTDOWN ABORT works only on a connection of shard 0.
  *
+ * A kill of a script inside a transaction fails only that script. SORT counts as a write even without STORE, and
+ * SORT_RO does not. A transaction that writes on several shards makes all of them busy. Before the threshold, a
+ * shard that has ended its part goes on serving, and shows the transaction's writes; with the AOF or replicas, a
+ * reply that depends on them waits for the whole transaction.
+ *
  *   I1  Only the running work changes the word from or to 0, and server->busy_shards counts the nonzero words.
  *   I2  The first write and the kill both compare-and-swap the whole word, including the run number. So a script is
  *       never killed after it has written, and a kill never hits the next script.

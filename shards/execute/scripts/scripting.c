@@ -16,6 +16,10 @@
  *
  * A command that redis.call may not run gets an ordinary error reply: redis.call raises it, and redis.pcall returns it.
  *
+ * The scripts of a shard share one interpreter, and its functions another. A run starts with at least half of
+ * script-memory-limit free. To ensure that, an interpreter that keeps more than a quarter after a collection is
+ * replaced. Scripts and libraries stay loaded, but the variables of libraries start again.
+ *
  *   I1  A script without an undo log can reach every key that it uses. nested_call.c asserts this.
  *   I2  An attempt publishes nothing until it commits. Its messages, keyspace events and redis.log lines wait in the
  *       undo log. Only the log lines of a long attempt are written early (script_busy.c).

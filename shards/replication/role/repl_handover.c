@@ -21,6 +21,10 @@
  * restarts with the role of its configuration, and accepts writes until it is demoted, unless it has
  * min-replicas-to-ack.
  *
+ * The sentinel's ACL user needs +client|setname and the handover channel. With min-replicas-to-ack, writes resume
+ * only if enough replicas remain without the former primary. The failover saves what CONFIG SET and ACL SETUSER have
+ * changed on the other nodes, but not on the one that stops.
+ *
  *   I1  Writes stay paused in every state but NONE, so the successor has every write.
  *   I2  The former primary does not connect to its successor. A full sync could replace the data that it must save.
  *   I3  Active expiry waits too. A node that had more of the stream than the successor would need a full sync. */

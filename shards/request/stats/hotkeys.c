@@ -3,6 +3,9 @@
  * While no session is tracking, no code of this file runs for a command: stats.c reaches it through the comparison that
  * it makes for the slow log. A shard keeps CAPACITY keys per metric, at most 2.2 MiB in all.
  *
+ * A key's figure can therefore be too low by up to 0.2 % of its shard's total. Its CPU time is the time that its
+ * commands took, which includes preemption.
+ *
  *   I1  Shards apply changes in version order, although shard 0 applies a change before older ones reach it. */
 #include "shards/request/stats/hotkeys.h"
 

@@ -1,6 +1,9 @@
 /* info_dbs.c: sorted arrays, so that memory and the reader's work depend only on the databases and bins in use.
  *
- * A change is a struct info_db of differences, in which a decrease wraps around. */
+ * A change is a struct info_db of differences, in which a decrease wraps around.
+ *
+ * CONFIG RESETSTAT resets a database's hits, misses and evictions. Of INFO memory, only maxmemory_policy follows the
+ * selected database. Its other fields, and CONFIG GET, describe the whole server. */
 #include "shards/server/admin/info_dbs.h"
 
 #include "core/base/mem.h"

@@ -5,6 +5,9 @@
  * and not read from a clock, so a process that has been paused as a whole does not look stuck. Nor does a shard
  * that rests (cron.c).
  *
+ * With busy-reply-threshold 0, a shard is stuck after 7 s in any command or script. Only the clients that connect
+ * while shard 0 is stuck then get BUSY.
+ *
  *   I1  The watchdog learns about the shards only through atomics that publish no other data. A shard may continue at
  *       any moment after it has been found stuck. An exit is then like a process crash, which the AOF survives.
  *   I2  A SHUTDOWN NOSAVE is forgotten once every shard has run after it. The request may have been refused, and must

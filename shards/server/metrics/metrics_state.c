@@ -1,4 +1,7 @@
-/* metrics_state.c: writes the lines that metrics.def turns into series about directives, logs and certificates. */
+/* metrics_state.c: writes the lines that metrics.def turns into series about directives, logs and certificates.
+ *
+ * The certificates are the server's, the one of outgoing connections, and the trusted CA that expires first.
+ * Intermediate certificates in tls-cert-file are left out. */
 #include "shards/server/metrics/metrics_state.h"
 
 #include "cluster/sentinel/sentinel.h"

@@ -5,6 +5,10 @@
  * fresh for the sample. While a shard is stuck no report arrives, and samples hold only the waits. The next report then
  * covers the whole gap.
  *
+ * The page dims the figures that need a stuck shard. The commands per shard are an average over about five seconds.
+ * Run times come from histograms, and can be up to 6 % too high. A sample has only its slowest and most frequent
+ * commands, so the calls of others can be too low.
+ *
  *   I1  `base` is the report of the last complete sample, and `next` is a later report or NULL.
  *   I2  A refusal (status.def) is shown only while reports confirm it, so an old refusal cannot hide why the reports
  *       have stopped. */

@@ -20,6 +20,10 @@
  * A report usually takes under 1 MiB, which counts as the memory of a query, so it can fail with SEARCH_OOM. In
  * MULTI or a script it is atomic, and stops all shards until it ends or is killed.
  *
+ * ALLDBS needs access to all databases. PREFIX shows all its prefixes unless COUNT is given, and with ALLDBS their
+ * `db` is null. flash-bytes counts for the order of the groups too. While the server loads its data, the reply is
+ * LOADING.
+ *
  *   I1  During a pass, a shard writes only its own element of `parts`. In the stage that finds the groups, shard 0 also
  *       has `finder` and `groups`. All else changes only between passes. */
 #include "core/base/mem.h"

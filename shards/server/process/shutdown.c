@@ -29,6 +29,10 @@
  * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
  * to end, while clients get -BUSY and can kill it.
  *
+ * NOW, NOSAVE and FORCE skip the rewrite for allkeys-auto. If aof_last_rewrite_time_sec exceeds shutdown-timeout,
+ * raising the timeout keeps the hot keys. NOW also ends a wait that has begun. If appendfsync always still holds
+ * back replies for a full disk, the shutdown gives up their writes, and exits with status 1.
+ *
  *   I1  The lists `stops` and `draining` belong to the holder of shard 0's baton.
  *   I2  Only the first request in `draining` can have paused writes. Later requests share its wait and its deadline.
  *   I3  The client that sent SHUTDOWN gets at most one error, after which `caller` is NULL. If the server stops, the

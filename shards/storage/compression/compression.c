@@ -6,6 +6,10 @@
  * its next read if memory is free. Only a warm restart keeps values compressed as they are. Any other load
  * compresses them again, with new dictionaries.
  *
+ * Replies, events and their order are the same as without compression. A value that changes before a snapshot has
+ * saved it waits for the disk at its plain size. After compression is turned off, writes need more memory than
+ * before, and a full cache evicts for them.
+ *
  *   I1  A write that no reclaim run can hold back, such as one from a primary, is followed by the compression of at
  *       least as many bytes, once memory is far above its limit. So memory stays bounded without a wait.
  *   I2  No reclaim run may start during a load, and none would see the engines that are being filled. So each shard

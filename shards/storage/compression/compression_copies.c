@@ -3,6 +3,10 @@
  * A command may open a key several times, and must get the same copy each time. The copies are on the shard that runs
  * the command, also in a global transaction, and end with that command.
  *
+ * The copies use the budget for cold values (cold_budget.h). So one command may expand half of maxmemory, or 64 MiB
+ * if that is more, and otherwise gets OOM. Clients that read large compressed values take turns, and slow ones can
+ * delay the others and the commands on the same keys.
+ *
  *   I1  A copy is found by its user and by the address and contents of its stub. So a stub that takes the address of a
  *       freed one cannot get that one's copy.
  *   I2  A copy is exempt from maxmemory. One that a request takes stays so until the end of the iteration, as far as

@@ -2,7 +2,10 @@
  *
  * A sweep begins four times in compression-min-idle-seconds. The search of a large table can make that rarer, because
  * it takes at most a fiftieth of the time. While the shard has commands, the whole sweep takes at most a quarter,
- * unless it is urgent. */
+ * unless it is urgent.
+ *
+ * A sweep is urgent when memory is short, so a full server compresses its existing values at once after CONFIG SET.
+ * The LFU policies record idle times only in minutes. */
 #include "shards/storage/compression/compression_sweep.h"
 
 #include "core/base/time_units.h"

@@ -1,7 +1,9 @@
 /* tier_file.c: divides the file into regions, and hands them out without a lock.
  *
  * The interleaving to prevent: a collection pins a region that a shard has just taken, and reads the fields of its
- * previous use. So taking sets the use count to REGION_TAKING, which cannot be pinned, until the fields are reset. */
+ * previous use. So taking sets the use count to REGION_TAKING, which cannot be pinned, until the fields are reset.
+ *
+ * A relative flash-dir is taken from `dir` at each start. CONFIG SET dir leaves the open file where it is. */
 #include "shards/storage/flash/tier_file.h"
 
 #include "core/base/mem.h"

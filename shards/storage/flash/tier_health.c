@@ -10,6 +10,10 @@
  * propagation-error-behavior and load-error-behavior say, a replica gets a full sync, and a replay of the AOF ends
  * the start.
  *
+ * While an operation has taken disk-stall-timeout, reads of cold values get IOERR and no value moves.
+ * UNREADABLE_MANY unreadable keys make the server unhealthy too, until fewer remain. A single new one only fails
+ * /readyz, for 10 seconds or until the key is repaired.
+ *
  *   I1  A location in the set is pinned. The set has at most UNREADABLE_MAX members; further values are only logged.
  *   I2  Nothing is added during a load, because another thread frees the engines of a failed one.
  *   I3  Each of file->faults is the sum of the shards' health.published.

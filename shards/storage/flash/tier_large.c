@@ -4,6 +4,9 @@
  * A value that has been promoted keeps its old pieces pinned (tier_promoted.h). Each new piece that equals the old one
  * in its place is not written again.
  *
+ * So a change in place, as by SETRANGE, costs only the pieces that differ. One that shifts the contents, such as
+ * LPOP, rewrites all that follow.
+ *
  *   I1  The value does not change during the move. A shard's own key is locked, and a load waits for the move
  *       (tier_spill__is_behind_load). Expiry and the like may still delete the key, so each slice looks it up.
  *   I2  The move is given up for a request that waits for its lock, because the value is then in use. After

@@ -5,6 +5,9 @@
  * No write has to report that it has changed a promoted value. A spill encodes the value anyway, and compares the
  * digest of the result with that of the old record. So EXPIRE, GETEX or a SET of the same value cause no write either.
  *
+ * The first hold lasts a second for each 4 MiB of the value, and later ones up to 16 times as long. Under
+ * noeviction, pushes to a held queue get OOM while pops go on.
+ *
  *   I1  A remembered record is pinned but not live. It counts as garbage, and a collection releases it.
  *   I2  A key has at most one stub to a record. The digest covers the key, its database and the number of swaps.
  *   I3  Each promotion sweeps a few buckets, so the table stays proportional to the values in RAM.

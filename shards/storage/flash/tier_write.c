@@ -1,5 +1,10 @@
 /* tier_write.c: fills blocks, and writes each to the next pages of its stream's region.
  *
+ * A write counts as a fault of the device after three failures. Its records stay in RAM, maxmemory-policy applies as
+ * without a tier, and the fault ends when a repetition succeeds. Over flash-write-limit, keys that the policy may
+ * evict are evicted instead of moved, and count in flash_dropped. An hour's share of that limit may be used in one
+ * burst.
+ *
  *   I1  A block starts on a page, and ends with zeros up to the next one. No page is written twice in a generation.
  *   I2  The stream and each of its blocks count as a worker of their region, so it is not collected before it is whole.
  *   I3  A stream has at most WRITE_BLOCKS_MAX blocks' worth of unwritten bytes, plus one record. Only

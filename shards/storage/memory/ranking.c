@@ -11,6 +11,10 @@
  * therefore leave RAM before unused small keys. So the movable and the fixed values each have a *share* of the RAM.
  * Compressible values have half of that of the movable ones, or all of it on a server without a store.
  *
+ * The movable values' share is a sixth of the RAM, and that of the fixed ones a third. So a few large streams do not
+ * cost the cold keys their place. Of two values that are used equally often, the larger goes first: one of 100 KB
+ * that was unused for a minute ranks like one of 1 KB that was unused for 15.
+ *
  *   I1  A value of a class that is within its share counts only with its key. It leaves if it is colder than the keys
  *       that would be evicted for it.
  *   I2  Fixed values beyond their share count with all their bytes, and are sampled too. So they cannot push out the

@@ -10,7 +10,10 @@
  *
  * Commands that were already admitted, such as a script, can exceed the budget. A frozen value releases its copies only
  * when it has been written completely, so writes can wait that long. Servers that share a host see each other's memory
- * with a delay. */
+ * with a delay.
+ *
+ * Without /proc, the server may grow by 256 MiB. The scans' own buffers take about 1 % of the data, and at least 6
+ * MiB. */
 #include "shards/storage/persistence/snapshot_budget.h"
 
 #include "core/base/heap.h"

@@ -7,6 +7,10 @@
  * Files are told apart by inode, size and modification time, so a snapshot that was put back while the server still
  * ran goes unnoticed. Deleting an outdated snapshot is harmless.
  *
+ * If changed settings or files prevent a warm start, or the keys file is damaged, the start is cold as long as a
+ * snapshot or the AOF had all data. Otherwise it is refused, unless the server is a cache. A start that is refused, or
+ * interrupted while it loads guarded data, loses nothing. An old keys file that is put back after a crash is invalid.
+ *
  *   I1  Every start makes the keys file invalid, durably, before it serves, whatever warm-restart says. So a valid file
  *       always has the last state that a client could see.
  *   I2  The keys file never hides a snapshot or an AOF that has changed since the shutdown.

@@ -3,6 +3,11 @@
  * One new thread per shard writes that shard's keys. The main thread does no I/O, so that it can report progress and
  * give up on a device that hangs.
  *
+ * If the keys file would be the only copy, a shutdown is refused while flash-dir cannot be written, is stalled, or
+ * has less room than used_memory. NOSAVE and FORCE skip that check. The save can still fail, as when hashes with
+ * shared names make the file larger. It is then repeated, and each error is logged, but after FORCE the process
+ * exits with status 1. Such a shutdown also waits without a time limit for an operation that hangs in `dir`.
+ *
  *   I1  With an AOF, the keys file holds exactly what a replay would yield, because the next run appends to that AOF.
  *   I2  The keys file never hides a snapshot or an AOF that someone else has put in place.
  *   I3  Without FORCE, the process does not exit while its memory has the only copy of guarded data. */

@@ -9,6 +9,8 @@
  *   placed_at   1    2    3         used_at is above its placed_at, and reinserts A after C. B has not run since
  *   used_at     3    2    3         it was placed, so B is evicted.
  *
+ * maxmemory-scripts lowers the limit on the sources of EVAL, but never removes the newest one.
+ *
  *   I1  The list is sorted by placed_at, which is the value that used_at had when the script was inserted. So the first
  *       script whose used_at has not grown since is the least recently used.
  *   I2  eval_count is the length of the list, and at most SCRIPT_STORE_EVALS_MAX.
