@@ -4,7 +4,10 @@
  * later, `auto` takes that as the oldest version, and after one from 7.4 to 8.6 it takes no Redis 8 replica for 8.8.
  * It never assumes 8.12.
  *
- *   I1  an unidentified replica that holds this server's data gets no file that it may have to reject. */
+ *   I1  an unidentified replica that holds this server's data gets no file that it may have to reject.
+ *
+ * Under `auto`, a Redis 8 counts as 8.0, or in cluster mode as 8.8, and an unidentified replica as 7.0. Stream entries
+ * have one form for each setting, so with large entries, Redis 8.8 and older replicas cannot share a setting. */
 #include "cluster/replication/repl_version.h"
 
 #include "core/base/min_max.h"

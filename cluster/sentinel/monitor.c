@@ -1,7 +1,11 @@
 /* monitor.c: probes each node with PING and INFO, and decides whether it is subjectively down (SDOWN).
  *
  * Downtime counts from the first unanswered PING or the disconnect, not from the last reply. So the pause between two
- * PINGs is never held against a node. */
+ * PINGs is never held against a node.
+ *
+ * master-reboot-down-after-period limits the time that a restarted primary may spend loading. Under
+ * min-replicas-to-ack, down-after-milliseconds limits it too. A primary that reports being a replica, as when all data
+ * nodes have lost their `dir`, is down after down-after-milliseconds and two periods of INFO, which are 20 seconds. */
 #include "cluster/sentinel/monitor.h"
 
 #include "cluster/sentinel/address.h"

@@ -8,7 +8,10 @@
  *   - That of the client's own synchronous FLUSHALL follows the reply. With REDIRECT, its null is in the receiver's
  *     protocol. A client that is blocked in XREAD may get that of a flush again after its reply.
  *   - After a write in the same MULTI, HELLO or CLIENT TRACKING may or may not apply to the write's invalidation.
- *   - A BCAST invalidation that the client's own pipeline causes may come between the replies to that pipeline. */
+ *   - A BCAST invalidation that the client's own pipeline causes may come between the replies to that pipeline.
+ *
+ * With REDIRECT, an invalidation need not precede the later replies to its receiver. The notifications and
+ * invalidations that a client's own command causes still follow that command's reply. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd.h"

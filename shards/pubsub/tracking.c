@@ -16,7 +16,10 @@
  *   I4  If the invalidation of a flush overtakes a blocked read, another one follows the reply. The owner may have
  *       served the read just before the flush, and its reply may have been in transit.
  *   I5  If the invalidation of a key that was evicted from the table overtakes a blocked read, the keys of that read
- *       are invalidated after its reply. The owner may have evicted them while it served the read. */
+ *       are invalidated after its reply. The owner may have evicted them while it served the read.
+ *
+ * With the overhead of short names, the tables can reach about half of maxmemory. Lowering maxmemory can invalidate all
+ * keys. */
 #include "shards/pubsub/tracking.h"
 
 #include "core/base/keyhash.h"

@@ -1,7 +1,10 @@
 /* cmd_key.c: type-independent key commands: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY, MOVE.
  *
  * RENAME, COPY and MOVE are propagated verbatim within one shard. Across shards they emit the destination's full
- * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently. */
+ * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently.
+ *
+ * MOVE has the arity -3, for Valkey's REPLACE. A wrong extra argument is therefore a syntax error that fails only that
+ * command of a transaction, where Redis 8.8 discards the transaction. */
 #include "core/config/sections/cluster.h"
 #include "core/exec/databases.h"
 #include "core/exec/key_links.h"

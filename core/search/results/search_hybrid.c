@@ -14,7 +14,10 @@
  *
  * Without LIMIT there are ten rows, or all with NOSORT. With LOAD, a row has @__key and @__score only if they are
  * named. A row lacks the score of a search that did not find it. Unlike in Redis, documents with equal scores are
- * ranked by key, CONSTANT must not be negative, and @__score can be renamed by LOAD, or used without being loaded. */
+ * ranked by key, CONSTANT must not be negative, and @__score can be renamed by LOAD, or used without being loaded.
+ *
+ * The scorer BM25STD.NORM scales the best text score to 1, which suits LINEAR. The YIELD_SCORE_AS of COMBINE renames
+ * __score. */
 #include "core/search/results/search_hybrid.h"
 
 #include <float.h>

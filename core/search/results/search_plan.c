@@ -23,7 +23,11 @@
  *     not been loaded is in lower case.
  *
  *   I1  Every order ends with the columns that identify a row: its key, or its group's properties. So there are no
- *       ties, and results do not depend on the shard count. */
+ *       ties, and results do not depend on the shard count.
+ *
+ * SORTBY with DESC also reverses the order of ties, and FIRST_VALUE follows that order. From dialect 3 on, a group
+ * shows the matches of its first document, and TOLIST keeps apart the documents' values that differ only after their
+ * first match. */
 #include "core/search/results/search_plan.h"
 
 #include "core/base/dynarray.h"

@@ -11,7 +11,11 @@
  * fields, and Merger joins the shards' rows. The coordinator's time is the elapsed time, with any wait for indexing. A
  * clause shows no time if it was not needed, or was tested as a part of an enclosing one. If the user may read only
  * some keys, Warning says so, and the clauses show only their number. Profiling reads the clock for each match. LIMITED
- * has no effect. */
+ * has no effect.
+ *
+ * For each clause, the iterators show the time to find its matches, the index entries and documents read, and the
+ * matches expected. For KNN, they show the time of the whole search and the neighbours found. Each step shows the rows
+ * that it has passed on. */
 #include "core/search/results/search_profile.h"
 
 #include "core/base/time_units.h"

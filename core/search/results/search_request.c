@@ -3,7 +3,9 @@
  *
  * BATCH_SIZE, SHARD_K_RATIO, WITHCOUNT and WITHOUTCOUNT have no effect, and Redis's internal options, such as
  * WITHRAWIDS, are unknown. search-max-search-results limits the offset and the count separately, where Redis also cuts
- * off the rows beyond their sum. Of several mistakes in a command, another one may be reported than in Redis. */
+ * off the rows beyond their sum. Of several mistakes in a command, another one may be reported than in Redis.
+ *
+ * Unlike in Redis, WITHCOUNT is accepted together with WITHCURSOR. */
 #include "core/search/results/search_request.h"
 
 #include "core/base/min_max.h"

@@ -12,7 +12,10 @@
  * text of a long reply moves into blobs (reference-counted blocks) as it grows, so that no step has to copy all of it,
  * not even the last.
  *
- *   I1  Each element of `matches` is NULL or owned, and no match occurs twice. So a report can be freed any time. */
+ *   I1  Each element of `matches` is NULL or owned, and no match occurs twice. So a report can be freed any time.
+ *
+ * TS.MREVRANGE with GROUPBY aggregates forwards, so empty buckets that are older than its COUNT rows may count towards
+ * their limit. */
 #include "core/types/timeseries/cmd_ts_report.h"
 
 #include "core/base/min_max.h"

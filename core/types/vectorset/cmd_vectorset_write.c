@@ -9,7 +9,10 @@
  * The task cannot be cancelled, and with an M in the thousands, detaching an element is one long step. An update keeps
  * the attribute, and CAS changes nothing. While a task has a key locked, what waits for it can delay other clients of
  * the shard: FLUSHALL, SWAPDB, a snapshot, a script with undeclared keys, a label query, CLIENT PAUSE and a change of
- * users or of the cluster delay all. With an AOF or replicas, another write to the key delays those that write. */
+ * users or of the cluster delay all. With an AOF or replicas, another write to the key delays those that write.
+ *
+ * A connection's later commands wait until its VADD, VREM, VSETATTR or VSIM has run, but not for the AOF or for
+ * replicas. VSETATTR does not validate its text, and an empty text removes the attribute. */
 #include "core/base/digest/crc64.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/vectorset/cmd_vectorset.h"

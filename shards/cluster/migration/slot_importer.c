@@ -12,7 +12,10 @@
  *
  *   I1  Before the first command is routed, the slots are empty and hidden on all shards, and stale indexes are gone.
  *   I2  After a failure the slots are trimmed, once no command is in flight. They are never trimmed after a claim.
- *   I3  While is_presizing is set, all shards read `expected_keys`, and no command is consumed. */
+ *   I3  While is_presizing is set, all shards read `expected_keys`, and no command is consumed.
+ *
+ * A value may be larger than proto-max-bulk-len. Keys of its own that the destination has evicted to make room stay
+ * lost if the task fails. */
 #include "cluster/migration/slot_import.h"
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"

@@ -24,7 +24,10 @@
  *   I2  loads->conns[i] also counts the sockets on their way to shard i, so a burst of new clients is spread evenly.
  *   I3  Only shard 0 admits sockets, so client IDs follow the order of arrival.
  *   I4  loads->priority_conns counts the sockets and connections with CONN_ADMISSION_PRIORITY. It falls before
- *       server->conn_count does, and is read after it, so an ordinary client never gets a reserved place. */
+ *       server->conn_count does, and is read after it, so an ordinary client never gets a reserved place.
+ *
+ * A change of priority-subnets closes no connection, but counts the open ones by the new list. That list grants no
+ * permissions. If maxclients-reserved is not below maxclients, no other client can connect. */
 #include "shards/frontend/clients/accept.h"
 
 #include "core/base/keyhash.h"

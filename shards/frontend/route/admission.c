@@ -1,5 +1,10 @@
 /* admission.c: the checks before a command, in Redis's order: existence, arity, ACL, memory, persistence errors.
- * Once admitted, a part of the command on another shard cannot fail for these reasons. */
+ * Once admitted, a part of the command on another shard cannot fail for these reasons.
+ *
+ * Commands of one pipeline run on their shards at the same time. So if one write fills the server and a DEL then makes
+ * room, a later write on another shard can still get the OOM error. With keyspace notifications, a command that may
+ * replicate, such as PFCOUNT, waits for the events of its pipeline (route_may_overtake_events), so other clients can
+ * get in before it. */
 #include "shards/frontend/route/admission.h"
 #include "cluster/migration/slot_task.h"
 #include "core/base/num.h"

@@ -28,7 +28,10 @@
  *
  * A replica acknowledges only what it has applied and written to its AOF. Subscribers, MONITOR and a replica's readers
  * can see a write before that. Even without the setting, replies to writes wait while the standard stream is
- * MERGED_LAG_NS behind, which bounds what a failover loses if one shard is stuck. */
+ * MERGED_LAG_NS behind, which bounds what a failover loses if one shard is stuck.
+ *
+ * The timeout is noticed at a tick, so UNCONFIRMED can come up to 0.2 seconds late at the default hz. A shutdown closes
+ * the connection of a client whose reply still waits. */
 #include "shards/replication/primary/repl_commit.h"
 
 #include "core/base/dynarray.h"

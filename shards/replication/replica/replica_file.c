@@ -1,7 +1,11 @@
 /* replica_file.c: stores and keeps the snapshot of a full sync.
  *
  * Each call does a bounded amount of I/O, so that other users of the background thread are not held up and a large file
- * is not mistaken for a stalled disk. */
+ * is not mistaken for a stalled disk.
+ *
+ * A file that is kept becomes dbfilename, and a running BGSAVE is canceled. One with skipped keys is not kept, and a
+ * load from the socket leaves dbfilename as it is. rdb-del-sync-files applies only without save points and the AOF, and
+ * also deletes the previous snapshot. */
 #include "shards/replication/replica/replica_file.h"
 
 #include "core/base/digest/crc64.h"

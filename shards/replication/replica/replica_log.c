@@ -12,7 +12,10 @@
  *       input.
  *   I3  A new segment begins with all that the shard has received and that may be unapplied.
  *   I4  What has run before the AOF was opened has no APPLIED and no round frame, so recovery would run it again. A new
- *       AOF therefore gets its first link frame only when nothing is in flight. Routing waits meanwhile. */
+ *       AOF therefore gets its first link frame only when nothing is in flight. Routing waits meanwhile.
+ *
+ * A replica appends nothing while one of its own clients runs a long command. As with Redis, a crash loses what still
+ * waits in the socket or in the primary's output buffer. */
 #include "shards/replication/replica/replica_log.h"
 
 #include "cluster/replication/repl_descriptor.h"

@@ -4,7 +4,10 @@
  * them with the AOF or the final snapshot, and a crash keeps them only with the AOF. The exports leave them out. A
  * start ignores them if the AOF may lack earlier writes: in a copy of live files, after --cut-aof, or after a
  * repair. After a partial resync on shard streams, what is read ahead counts only once the missed writes are
- * applied. min-replicas-to-ack does not depend on any of this, because none of them has been acknowledged. */
+ * applied. min-replicas-to-ack does not depend on any of this, because none of them has been acknowledged.
+ *
+ * After a crash, readers see them only once the replica is promoted or has received them again. An export includes them
+ * after the server has been started as a primary. */
 #include "shards/replication/replica/replica_unapplied.h"
 
 #include "cluster/replication/repl_stream.h"

@@ -1,4 +1,6 @@
-/* cmd_replicaof.c: REPLICAOF, SLAVEOF and FAILOVER, on shard 0. */
+/* cmd_replicaof.c: REPLICAOF, SLAVEOF and FAILOVER, on shard 0.
+ *
+ * Inside MULTI, REPLICAOF replies before the role has changed, so a HELLO after EXEC may still show the old role. */
 #include "cluster/acceptor/acceptor_record.h"
 #include "core/config/sections/cluster.h"
 #include "core/handlers/cmd.h"

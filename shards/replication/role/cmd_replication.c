@@ -1,7 +1,10 @@
 /* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE.
  *
  * Unlike in Redis, REPLCONF ACK and GETACK from an ordinary client get an error, and REPLICAOF is allowed while a
- * loading replica serves its old data, and cancels the load. */
+ * loading replica serves its old data, and cancels the load.
+ *
+ * A primary cannot tell a real replica from another holder of its password. As in Redis, that user can also detach a
+ * replica with PSYNC FAILOVER. */
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

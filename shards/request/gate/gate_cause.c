@@ -2,7 +2,10 @@
  *
  * Time is counted in samples and not read from a clock, so a process that has been paused does not look stalled.
  *
- *   I1  Only the main thread raises idle_ms, by compare-and-swap, so it never undoes a report of progress. */
+ *   I1  Only the main thread raises idle_ms, by compare-and-swap, so it never undoes a report of progress.
+ *
+ * A stall by itself neither changes the reply to PING nor starts a failover. A write that has run, and only waits for
+ * its own append to the AOF, is no stall: health reports it as disk-stuck. */
 #include "shards/request/gate/gate_cause.h"
 
 #include "core/base/time_units.h"

@@ -8,7 +8,11 @@
  *     each key.
  *   - FUNCTION LOAD, DELETE and RESTORE, BGSAVE and BGREWRITEAOF apply to the server. The first does the work, and
  *     the same command then succeeds once on each other port, unless the library has changed in between.
- *   - CLUSTER only describes the topology, and counts or lists a slot's keys by reading all keys of the shard. */
+ *   - CLUSTER only describes the topology, and counts or lists a slot's keys by reading all keys of the shard.
+ *
+ * All other commands apply to the whole server, such as PUBLISH, searches, label queries, CONFIG SET and SHUTDOWN. So
+ * do the figures of INFO on the process's memory, CPU time and replication. A flush that reports each key pauses its
+ * shard meanwhile, and only FLUSHALL on the main port is sure to leave an empty RDB file. */
 #include "shards/request/inflight/port_request.h"
 
 #include "shards/runtime/server.h"

@@ -18,7 +18,9 @@
  *   - The set that was changed last across nodes replaces all others. Without such a change, that of the primaries with
  *     the most slots wins. So a node from another cluster needs CLUSTER RESET.
  *   - While a Redis or Valkey primary has slots, changes and FT.INFO are refused. CLUSTER MIGRATION copies definitions
- *     from and to Redis, but may miss changes on Redis between the first import and the last. */
+ *     from and to Redis, but may miss changes on Redis between the first import and the last.
+ *
+ * A key that is written during a drop that deletes keys on several nodes may stay. */
 #include "shards/search/definitions/definitions.h"
 
 #include "core/base/mem.h"

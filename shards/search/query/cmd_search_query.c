@@ -1,6 +1,9 @@
 /* cmd_search_query.c: the commands that query an index, FT.EXPLAIN and FT.CURSOR.
  *
- * A cursor of another user or index is reported as missing, so that the error does not confirm a guessed ID. */
+ * A cursor of another user or index is reported as missing, so that the error does not confirm a guessed ID.
+ *
+ * Any connection to the same server can read a cursor, and each reply has the total of the whole result. FT.CURSOR GC
+ * frees the user's expired cursors, which the server also does by itself. */
 #include "core/config/sections/search.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog.h"

@@ -3,7 +3,11 @@
  * CONFIG SET changes the master copy of the configuration, and sends every shard a new immutable copy of it
  * (server->snapshot; see live_config.h). Once all shards have installed the new copy, the old one is freed and the
  * reply is sent. Concurrent CONFIG SETs reach every shard in the same order, because shard 0 sends each copy in the
- * step that makes it (scatter_gather.h). */
+ * step that makes it (scatter_gather.h).
+ *
+ * A failover by Basalt's sentinels saves no directive that has been edited, in the file or in an included one
+ * (config_digest_index). If a changed user or role is declared in an included file or on the command line, it saves no
+ * users or roles at all, and logs that. */
 #include "shards/server/admin/cmd_config.h"
 
 #include "core/base/mem.h"
