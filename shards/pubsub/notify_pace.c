@@ -5,7 +5,10 @@
  *
  * A subscriber lags once 1 MB of its output is unsent, or a quarter of its client-output-buffer-limit if that is
  * less. Only active expiry waits for it: not the events that commands cause, evictions, or the invalidations of
- * client tracking. */
+ * client tracking.
+ *
+ * Meanwhile clients cannot read the expired keys, but those still use memory and count in DBSIZE. If a listener must
+ * see every eviction, maxmemory may be lowered only in small steps. */
 #include "shards/pubsub/notify_pace.h"
 
 #include "core/base/min_max.h"

@@ -15,6 +15,8 @@
  *
  * There is no deadlock, because no charge waits for anything that can itself wait for the budget:
  *
+ * A connection that is suspended between two commands has the flag `b` in CLIENT LIST.
+ *
  *   I1  A charge holds its lane only while its values are read, and for a short *lease* afterwards in which its request
  *       can run. A parked one needs no lease.
  *   I2  Promoted values are settled once nothing spills any more (cold_budget_settle).

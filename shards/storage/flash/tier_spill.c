@@ -2,6 +2,10 @@
  *
  * A replica spills to keep to maxmemory even with replica-ignore-maxmemory.
  *
+ * The documents under the prefix of a search index stay in RAM about 16 times as long as other values. A value that
+ * *should stay* is also kept much longer than others of its size: a collection of over 64 KiB that has returned, or
+ * a value that writes keep bringing back.
+ *
  *   I1  While a shard must spill, and can or will be able to once the disk has caught up, no shard evicts. If memory
  *       then grows beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
  *   I2  The keys of the movable values may stay locked. If writes or a load have waited SPILL_PATIENCE_MS for searches

@@ -22,6 +22,11 @@
  *   - Values move to flash only during a load, or if the server has nothing else to move or evict. They then count
  *     at the size of their records, so the usage can rise when they return.
  *
+ * A database's limit needs no maxmemory. Dictionaries, the definitions of indexes and the limit's own state count
+ * only towards maxmemory. Writes from another database get OOM once they have taken this one a quarter above its
+ * limit. An overrun (memory_limits.h) takes large buffers of clients, many blessed keys, or data that was there
+ * before a limit was set or lowered.
+ *
  *   I1  The first shard that learns of a database's limit allocates its state for all shards. Each shard sets up its
  *       own part before it makes an offer, and no other reads more than that offer.
  *   I2  That state is never freed while the shards run, because a reclaim run may outlast its limit. A limit that has
