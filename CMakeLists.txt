@@ -67,7 +67,7 @@ set(below ${engine} core/acl core/log core/os net cluster)
 stack_layers(shards         runtime)
 list(APPEND below core/handlers core/search core/script)
 stack_layers(shards/request waiting stats commit inflight gate slots)
-stack_layers(shards         pubsub)
+stack_layers(shards         pubsub) # below storage, because eviction frees the garbage of client tracking
 list(APPEND below persist/rdb persist/aof persist/flash persist/backup)
 stack_layers(shards/storage script_store memory compression flash persistence health recovery)
 stack_layers(shards/execute command blocking acl txn scripts)

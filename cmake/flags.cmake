@@ -24,6 +24,7 @@ if(BASALT_SANITIZE MATCHES address)
     # At that level, gcc cannot inline the functions that xxHash otherwise forces inline.
     set(CMAKE_C_FLAGS_DEBUG "-Og -g1 -DXXH_NO_INLINE_HINTS=1")
 endif()
+# Doing without link-time optimisation, or compiling gossip, Sentinel and metrics with -O1, would save little build time.
 set(CMAKE_C_FLAGS_RELEASE "-O2 -g1 -DNDEBUG")
 
 # If ccache is installed, all clones and worktrees share their objects: it ignores the path of the checkout.

@@ -1,7 +1,10 @@
 /* repl_backlog.c: a queue of blocks that are aligned to stream offsets, so that a division finds any byte.
  *
  *   I1  the first block covers `start`, and the blocks are consecutive. One that only held rounds cover may be NULL.
- *   I2  held rounds end after `start`. One that has been merged stays in the array, without its records. */
+ *   I2  held rounds end after `start`. One that has been merged stays in the array, without its records.
+ *
+ * used_memory counts a large value twice while a key and the backlog share its blob, and so can exceed the resident
+ * memory by up to repl-backlog-size. That room is needed, because the next APPEND or SETRANGE copies the value. */
 #include "cluster/replication/repl_backlog.h"
 
 #include "core/base/mem.h"

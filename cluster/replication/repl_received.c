@@ -36,7 +36,15 @@
  * furthest ENDS follow, and otherwise the unapplied writes of earlier links that the link does not repeat. Frames
  * beyond recovery's cut still count. The writes are ignored if the start has skipped anything, if they need new names
  * whose digest has changed, or if the tail table marks the last link frame as *stale*. It does so for an incomplete
- * copy, for missing durable writes, after --cut-aof, and after --fix-aof unless the segments are complete. */
+ * copy, for missing durable writes, after --cut-aof, and after --fix-aof unless the segments are complete.
+ *
+ * No input frames are appended during a disk error. Recovery truncates those that follow a dropped transaction, so a
+ * second crash loses them if it comes before the start has appended them again. A promotion is one more link, whose
+ * input is the unapplied writes, so a crash during it needs no rule of its own.
+ *
+ * A replica cannot read only what it can apply at once: that would leave writes in the socket, and a round needs all
+ * its parts first. A file that is saved when the replica stands still would be invalid after one more applied write.
+ * One transaction for a promotion would not cover a catch-up on the standard stream. */
 #include "cluster/replication/repl_received.h"
 
 #include "cluster/replication/repl_cut.h"

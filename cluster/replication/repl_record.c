@@ -8,7 +8,10 @@
  *   8..11        sequence
  *   12..15       database; for REPL_RECORD_GROUP, the number of writers
  *
- * The body of a position is its number and time, of 8 bytes each. A fence has none. */
+ * The body of a position is its number and time, of 8 bytes each. A fence has none.
+ *
+ * Large values are referenced because the buffers would grow with them, so that most copies would touch new pages. A
+ * replica still copies each once: receiving it straight into its blob would take an iteration per value. */
 #include "cluster/replication/repl_record.h"
 
 #include "core/base/buf_ref_range.h"

@@ -2,6 +2,7 @@
 # Usage: tarball.sh BUILD-DIRECTORY NEW-DIRECTORY
 # Fills the new directory with the content of the tarball: the installed files and every library that the server loads,
 # except glibc's. It runs from any path, on any system whose glibc is at least that of this one.
+# The program is not static: a static glibc cannot rely on the host's NSS modules.
 set -eu
 build=$1
 tree=$2

@@ -1,4 +1,7 @@
-/* blob.c: allocates and releases blobs, and keeps lists of them. */
+/* blob.c: allocates and releases blobs, and keeps lists of them.
+ *
+ * Only strings in keys, requests and replies are shared. The elements of collections, the values that scripts handle
+ * and the effects for the AOF are copied. */
 #include "core/base/blob.h"
 
 #include "core/base/mem.h"

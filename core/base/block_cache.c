@@ -3,7 +3,9 @@
  *   I1  Only the holder of a bin's lock accesses its blocks and its plain fields, so the lock orders a block's last use
  *       before its next one. Others read block_bytes as a hint.
  *   I2  All blocks of a bin have the size block_bytes, which is 0 if there are none.
- *   I3  `bytes` is at least the size of all cached blocks, and a block is added only if that stays within the limit. */
+ *   I3  `bytes` is at least the size of all cached blocks, and a block is added only if that stays within the limit.
+ *
+ * A block serves only a request of its own size, which is rounded to pages. So the cache helps only if sizes repeat. */
 #include "core/base/block_cache.h"
 
 #include "core/base/heap.h"

@@ -11,7 +11,10 @@
  *
  *   I1  The extents of a chunk cover it, and no two gaps are adjacent.
  *   I2  A gap is in a bin unless it has no room beyond its header. It is in dirty_by_age if it has dirty pages.
- *   I3  A page's bit is set if it is an inner page and resident. used_pages counts the pages that are not inner. */
+ *   I3  A page's bit is set if it is an inner page and resident. used_pages counts the pages that are not inner.
+ *
+ * If defragmentation moved blocks only into tight or long gaps, it would close short gaps faster, but leave those of
+ * middle length. */
 #include "core/base/fit_heap.h"
 
 #include "core/base/mem.h"

@@ -20,7 +20,12 @@
  *   the stemmer, the JSON parser, other threads         uncounted
  *
  * A buffer that a feature keeps, but first fills through core/resp or buf_printf, is not counted: call buf_grow
- * first. */
+ * first.
+ *
+ * A visitor uses the heap of the visited shard; doing without visits for writes would cost a wake-up per command.
+ * Loading and lazy freeing use the heap of the key's owner, but an AOF of Redis or of another shard count fills the
+ * heap of the shard that replays it. Huge pages are left to `disable-thp`: mimalloc's option for large pages would also
+ * take those that are reserved for other programs, and MADV_COLLAPSE takes milliseconds per page. */
 #include "core/base/mem.h"
 
 #include "core/base/heap.h"

@@ -12,7 +12,10 @@
  * Key positions come only from the key specifications. Where the kind of access depends on the arguments (SET,
  * BITFIELD), the specification has KEY_VARIABLE_FLAGS and exact_flags resolves it.
  *
- * Cost: a typical lookup reads two machine words of the name, one index slot and one row. */
+ * Cost: a typical lookup reads two machine words of the name, one index slot and one row.
+ *
+ * A row's `flags` are those that Redis defines and COMMAND prints, and that word is nearly full, so Basalt's own facts
+ * are `traits`. The last columns are named, because each positional one would add a zero to every row. */
 #include "core/command/command.h"
 
 #include "command_index.inc"

@@ -1,7 +1,10 @@
 /* config.c: initializing, copying and freeing a configuration, and CONFIG GET.
  *
  * config_copy formats each directive and parses it into the copy, so a new directive type needs no copy function.
- * Copies are made only at startup and after a change. */
+ * Copies are made only at startup and after a change.
+ *
+ * struct config holds its sections, and does not point to them. So reading a directive is one load, and a zeroed or
+ * assigned struct is a valid and separate configuration. */
 #include "core/config/config.h"
 
 #include "core/base/mem.h"

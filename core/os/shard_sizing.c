@@ -1,5 +1,8 @@
 /* shard_sizing.c: what a shard costs, and the rules that follow. test/e2e/memory/test_memory_per_shard.py checks the
- * costs. */
+ * costs.
+ *
+ * A configured count is never lowered. It gets a warning if it may not fit, and is refused only if even the empty
+ * server would exceed the cgroup's limit. */
 #include "core/os/shard_sizing.h"
 
 #include "core/base/buf.h"

@@ -20,7 +20,11 @@
  *   I2  A value has at most VALUE_BYTES_MAX bytes, so the omitted backlen is one byte.
  *   I3  No field has a TTL. TTLs would give each hash an order of its own.
  *
- * A lookup searches the tags of the names and then skips values. Adding a field copies and hashes the names. */
+ * A lookup searches the tags of the names and then skips values. Adding a field copies and hashes the names.
+ *
+ * Names are not shared for hash tables, or if the names or the values exceed their limits (hash_names.h, and the 16
+ * bits above). A field's first TTL gives the hash its own names, so HEXPIRE can be refused on a full server. Names are
+ * not kept in a tree of prefixes, because a lookup would then follow pointers. */
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"

@@ -27,7 +27,11 @@
  * Checksums. CRC64 is linear: each block contributes crc * x^(8 * bytes after it) modulo the polynomial. That byte
  * count is known only at the end, so blocks use x^(-8 * end) and the total is finally multiplied by x^(8 * length). The
  * inverse exists because a^(2^64 - 1) = 1 in that field: x^(-8n) is (x^8)^(2^64 - 1 - n), which crc64_combine
- * computes. */
+ * computes.
+ *
+ * An entry that is about to change is serialized, because a copy of it would take more memory. Writing only the changed
+ * elements early would fit neither the RDB form of lists and streams nor the two passes. Remembering only the old TTL
+ * would help nothing but EXPIRE. */
 #include "persist/rdb/snapshot_writer.h"
 
 #include "core/base/digest/crc64.h"

@@ -12,7 +12,8 @@
  * The parts of a multicast are ordered by their number, so they may take a lane (inbox.h). A sender never reads how
  * full its lane is. It has DELIVERY_CREDITS *credits* per destination, and a request holds one until it has returned.
  * The lane from A to B thus holds at most that many requests of A, and as many replies to B. All other messages take
- * the stack. */
+ * the stack. Fewer credits are slower with skewed keys. Lent keys, commit notices and unpipelined commands travel as
+ * single messages, and so gain little from lanes. */
 #include "shards/runtime/delivery.h"
 
 #include "core/base/min_max.h"

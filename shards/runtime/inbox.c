@@ -28,7 +28,12 @@
  *
  * A tail is stored as a byte and loaded as part of an aligned word. C leaves that undefined, but x86-64 and aarch64
  * define it. A linked MPSC queue would not do for the stack: a producer that is preempted between swapping the tail and
- * linking hides later pushes. */
+ * linking hides later pushes.
+ *
+ * The lanes take 128 bytes per pair of shards, which is 8 MiB with 256 shards. They hold pointers: requests and replies
+ * inside the ring would gain little, because the misses of different batches already overlap, and would lose where
+ * moving a cache line is slow. A shard spins on its inbox only for outstanding replies. Spinning before every sleep
+ * would cost CPU time under a light load. */
 #include "shards/runtime/inbox.h"
 
 #include "core/base/mem.h"

@@ -1,7 +1,10 @@
 /* wake_coalescing.c: when coalescing starts and stops.
  *
  * Run queue delay is about 0.5% of the time on a dedicated CPU, and 35% or more on a CPU shared with clients, but
- * only 4% while coalescing. The threshold to start is therefore much higher than the one to continue. */
+ * only 4% while coalescing. The threshold to start is therefore much higher than the one to continue.
+ *
+ * Coalescing needs io_uring and visiting. It is off with the AOF, whose threads also cause run queue delay. It lowers
+ * the tail of the latency, and can raise the median. */
 #include "shards/runtime/wake_coalescing.h"
 
 #include "core/base/min_max.h"

@@ -6,7 +6,8 @@ values, so that the same odd value meets several commands (swarm testing). Nothi
 
 A test fails if the server accepts no generated form of some command. Complete its syntax in core/command/docs, or add a
 line to examples.txt; LEFT_OUT in examples.py lists the exceptions. A seed gives other commands once a command or an
-example is added, so a regression test holds the shrunk sequence.
+example is added, so a regression test holds the shrunk sequence. The templates of test/compat would not do as the source,
+because they avoid on purpose what Redis does differently.
 """
 
 import collections

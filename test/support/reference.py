@@ -3,7 +3,8 @@
 A test passes its inputs and a function that observes a server. The result is plain data: text, numbers, lists. With Redis 8.8
 installed the function runs against it, and the test also fails if the recording differs. Without it, or with --matrix, the
 result is read from test/compat/recorded, which has one line per result: its name, a digest of the inputs, and JSON in which long
-texts are digests.
+texts are digests. A failure then shows no expected text, and is not shrunk. A compressed recording could not be merged, and Debian's
+Redis 7.0 as the reference would need an exception for every reply that has changed since.
 
 Each of Redis's modules is a reference of its own: a server with that module alone, and a subdirectory of recordings.
 

@@ -37,6 +37,7 @@ RUN --mount=type=bind,from=packages,target=/packages \
 COPY cmake/package/image/docker-entrypoint.sh /usr/local/bin/
 
 # Other containers can connect without a password, unless the configuration turns protected-mode on.
+# A build option instead would give the image another program than the tested packages.
 ENV BASALT_PROTECTED_MODE=no
 WORKDIR /data
 VOLUME /data

@@ -23,7 +23,11 @@
  *       the key and finds no value, so it stays while SWAPDB has moved the key away.
  *   I2  Which keys are covered follows from the effects alone, so that a replica and a replay of the AOF agree with the
  *       primary. It depends neither on when the changes are read, nor on writes that were rolled back.
- *   I3  If an index skips a key, so do all newer indexes with the option. A mark therefore names only the oldest. */
+ *   I3  If an index skips a key, so do all newer indexes with the option. A mark therefore names only the oldest.
+ *
+ * A mark takes 18 bytes in a file. Saving each index's skipped keys as a whole would need a copy-on-write of its own,
+ * and could not follow single keys. In a stream, the mark is a PEXPIREAT with GT whose time is in January 1970, so
+ * Redis ignores it. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"

@@ -10,7 +10,9 @@
  *   I1  A started call is in `unsent` or `waiting`, or has a socket, or is in `ended`.
  *   I2  Only node_call_run calls on_end, and not while it iterates over sockets or peers.
  *   I3  An idle connection has authenticated, and expects no reply.
- *   I4  Each connection counts towards maxclients or the reserve beyond it, so calls leave descriptors for files. */
+ *   I4  Each connection counts towards maxclients or the reserve beyond it, so calls leave descriptors for files.
+ *
+ * Several calls on one connection would need their own cancellation, and their own wait for commits. */
 #include "shards/cluster/rpc/node_call.h"
 
 #include "core/base/mem.h"

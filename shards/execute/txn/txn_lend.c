@@ -10,7 +10,9 @@
  *       down. The coordinator uses them only when that count is 0. Whoever reaches 0 takes the next step. Its message
  *       follows all that the other owners have sent before, such as their invalidations (delivery.h).
  *
- * Sending copies of the values and writing the results back would copy every large value twice. */
+ * Sending copies of the values and writing the results back would copy every large value twice. Taking the batons of
+ * sleeping owners instead would be one more way to run a transaction, with its own place in the logs, and a busy server
+ * would gain nothing. */
 #include "shards/execute/txn/txn_lend.h"
 
 #include "core/base/mem.h"

@@ -11,7 +11,10 @@
  *
  * Replicas get one MULTI in the client's order; from the 65,536th command on, only the order on each shard is kept.
  * With keyspace events on, an EXEC that publishes to a subscriber does not run in one phase, because its message could
- * overtake the event of an earlier command on another shard. */
+ * overtake the event of an earlier command on another shard.
+ *
+ * Each shard costs two messages, and a part that waits up to two more. Cluster mode does not need this method, because
+ * all keys of a transaction are in one slot. */
 #include "shards/execute/txn/txn_one_phase.h"
 
 #include "core/base/mem.h"

@@ -10,7 +10,11 @@
  *
  * A request stops all shards if it calls a command on all keys, if it is an EXEC that a rollback cannot undo, if it has
  * failed too often or too late, if it needs too many keys or too large an undo log, or if one of its keys is in a slot
- * that is being migrated key by key. */
+ * that is being migrated key by key.
+ *
+ * Only the need for all shards is recorded in escalations.h. Failures and sizes are not, so a small call never pays for
+ * a large one, and each large call first runs up to its limit. A rollback unloads no script, so an EXEC whose retry
+ * fails because of WATCH may have added its scripts to the cache. */
 #include "shards/execute/txn/txn_retry.h"
 
 #include "core/base/mem.h"

@@ -20,7 +20,10 @@
  *   I1  At most one step runs, and `files` belongs to it meanwhile.
  *   I2  The files are deleted only after the snapshot has ended, because the shards write to the base.
  *   I3  A job is created only after the previous one has been freed.
- *   I4  After a shutdown has abandoned a step, no other step starts, and the job and its frame are never freed. */
+ *   I4  After a shutdown has abandoned a step, no other step starts, and the job and its frame are never freed.
+ *
+ * The incremental file has no checksum, so the manifest records the sizes, or a truncated copy would restore an earlier
+ * state unnoticed. A restore replays that file on one thread. */
 #include "shards/replication/backup/backup.h"
 
 #include "cluster/replication/repl_stream.h"

@@ -44,7 +44,17 @@
  *   I4  The logs are turned on and off only at a marker, so all participants of a multicast log it, or none.
  *   I5  A skipped shard was quiet at some moment after the marker had its place in the global order, and before any
  *       shard acted on it. That is the same as if it had run the marker at that moment.
- *   I6  A round that changes the shards' settings or starts senders skips no shard. */
+ *   I6  A round that changes the shards' settings or starts senders skips no shard.
+ *
+ * A long command on any shard stops the offset, so WAIT waits, and it stops that shard's heartbeats. A lone write wakes
+ * up to three threads: its coordinator, shard 0, and the shard of the replication link. With cross-shard writes or
+ * several databases, the size of a held round is only an upper bound. Offsets then grow faster than in Redis, and a
+ * backlog covers fewer commands.
+ *
+ * Fewer rounds under load would relieve shard 0, but a replica's readers would lag more. A frontier that each shard
+ * publishes would need a protocol for sleeping and visited shards, and a snapshot would still need a marker. With
+ * acknowledgements for each shard, a stuck one would not delay the others, but no single offset would say which replica
+ * to promote. */
 #include "shards/replication/primary/repl_round.h"
 
 #include "cluster/replication/repl_rewrite.h"

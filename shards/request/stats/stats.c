@@ -15,7 +15,14 @@
  *
  * A command's execution time leaves out the time in a queue, behind a key lock or blocked on a key. It is the sum of
  * the slices of a command such as KEYS, the time until the reply for one on other threads such as SAVE, and for MIGRATE
- * it includes the transfer. */
+ * it includes the transfer, which the time of an enclosing EXEC omits. The elapsed time of a command in slices would
+ * charge it for the work of other clients. By I1, a command in parts can be logged with more time than its client has
+ * waited.
+ *
+ * Counters are one array in the engine. A generated struct there would recompile half of the sources for each new
+ * counter, and counters in each feature's state would need another load, and their own reset and copy. The host's
+ * totals of reads and writes are never zeroed, because other code compares them over time; INFO subtracts their values
+ * at the last reset. */
 #include "shards/request/stats/stats.h"
 
 #include "core/base/mem.h"

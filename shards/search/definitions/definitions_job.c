@@ -33,7 +33,10 @@
  * the time, or above the old one, and so outweighs an earlier change that reached only a node that then failed. The
  * *leader* is the primary with the lowest ID that has slots and has not failed. It is not elected, so a change fails
  * from its crash until it is marked as failed. Definitions are never merged: if two clusters are joined, one set of
- * indexes remains. A flush keeps the definitions until all primaries with slots are flushed. */
+ * indexes remains. A flush keeps the definitions until all primaries with slots are flushed. Otherwise the repair would
+ * bring them back while a client flushes one node after the other. The older indexes are lost if a majority loses its
+ * data, and a change is made before any other primary is back. While a wrong clock has put the revision ahead of the
+ * time, an unconfirmed change on a failed leader may outweigh the next change. */
 #include "shards/search/definitions/definitions_job.h"
 
 #include "core/base/keyhash.h"

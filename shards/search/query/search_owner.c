@@ -11,7 +11,9 @@
  *
  * Outside a transaction, a query sees all earlier writes, and finds once each key that matches throughout. A document
  * that is renamed meanwhile may appear under both names or neither. FT.HYBRID is one query with two searches, each
- * merged over all shards and nodes before their rows are fused, so that ranks do not depend on where keys live. */
+ * merged over all shards and nodes before their rows are fused, so that ranks do not depend on where keys live. It may
+ * rank a changing document by its old text and its new vector. Each shard loads the fields of up to twice WINDOW
+ * documents, because loading them after the fusion would take another pass, in which a document may no longer match. */
 #include "shards/search/query/search_owner.h"
 
 #include "core/base/min_max.h"

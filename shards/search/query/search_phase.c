@@ -22,7 +22,10 @@
  *   I2  A call skips all keys that were listed on the way to it.
  *   I3  `bytes` covers the requests, the replies and the results.
  *   I4  A failed phase waits for its calls, which end with their reply or at the next tick. Otherwise a pipeline of
- *       failing queries would have hundreds of connections, and as many running queries on each other node. */
+ *       failing queries would have hundreds of connections, and as many running queries on each other node.
+ *
+ * Each node returns the documents of its rows at once, because a further phase that loads only those of the reply costs
+ * more in calls than it saves. */
 #include "shards/search/query/search_phase.h"
 
 #include "core/base/mem.h"

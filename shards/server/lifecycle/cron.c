@@ -11,7 +11,11 @@
  *       become due without a use of the shard: by a step of the wall clock, or through shared state.
  *
  * Ticks are not evenly spaced, so code that times a wait must not count from the last check that found nothing waiting.
- * A sleeping shard's cached clocks stand still, and whoever takes its baton advances them. */
+ * A sleeping shard's cached clocks stand still, and whoever takes its baton advances them.
+ *
+ * After a step of the wall clock, active expiry on an idle shard can be a second late, but commands never see the
+ * expired keys. Recovery needs the AOF's epoch markers in every segment, so all shards tick until the last write is
+ * durable. */
 #include "shards/server/lifecycle/cron.h"
 
 #include "core/base/min_max.h"

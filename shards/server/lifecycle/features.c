@@ -1,4 +1,8 @@
-/* features.c: expands features.def into the allocations of a shard and a server, and into the calls of each event. */
+/* features.c: expands features.def into the allocations of a shard and a server, and into the calls of each event.
+ *
+ * A call that fails ends its event, and nothing is undone. So the calls that stop and free a feature must accept one
+ * that has not started. Where all features must finish one step before any begins the next, the steps are separate
+ * events. */
 #include "shards/server/lifecycle/features.h"
 #include "shards/request/waiting/reply_limit.h"
 

@@ -18,7 +18,11 @@
  *       the most connections loses its oldest.
  *   I2  A connection is closed CONNECTION_MS after it was accepted, however slowly it sends or receives.
  *   I3  A report is requested at most every REPORT_INTERVAL_MS. It answers only the requests that arrived before it was
- *       requested, so no answer is older than its request. */
+ *       requested, so no answer is older than its request.
+ *
+ * A report with figures costs the shards as much as INFO all, and for the history even an idle server pays that once a
+ * second. The history ends with the process. libmicrohttpd links GnuTLS, so the process loads that library even without
+ * metrics-port. */
 #include "shards/server/metrics/metrics_http.h"
 
 #include "core/base/mem.h"

@@ -5,7 +5,10 @@
  * milliseconds, becomes `basalt_active_defrag_time_seconds_total 1.5`.
  *
  *   I1  Only what those tables list is shown. An error code is the one text that clients can choose, and it is shown
- *       only if it consists of capital letters. */
+ *       only if it consists of capital letters.
+ *
+ * Replicas, sentinels and the cluster are converted from their lines too, because typed accessors would only repeat
+ * those. A redis_* series keeps redis_exporter's name even where `promtool check metrics` objects to it. */
 #include "shards/server/metrics/metrics_text.h"
 
 #include "core/base/num.h"

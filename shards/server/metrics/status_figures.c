@@ -1,4 +1,7 @@
-/* status_figures.c: evaluates the rows of status.def. */
+/* status_figures.c: evaluates the rows of status.def.
+ *
+ * Full memory, a pause or a missing replica is only a refusal. It does not make the server unhealthy, because a
+ * failover or a restart would not help. */
 #include "shards/server/metrics/status_figures.h"
 
 #include "core/base/time_units.h"

@@ -7,8 +7,9 @@
  * The limits of databases can take the place of maxmemory in this (memory_limits_resident_bytes).
  * Compression leaves sparse slabs behind, and exists to save memory. So it too runs passes without activedefrag.
  *
- * Blocks that are not part of a key or an index cannot move. A pass that has moved almost nothing is *futile*, and
- * delays the next pass unless fragmentation grows again. Without activedefrag, only such growth starts another.
+ * Blocks that are not part of a key or an index cannot move, such as the keyspace's buckets, client state and Lua's
+ * memory. A pass that has moved almost nothing is *futile*, and delays the next pass unless fragmentation grows again.
+ * Without activedefrag, only such growth starts another.
  *
  * A pass skips locked keys, frozen values and strings that a reply references. It waits during a load, but not during a
  * snapshot: without a fork, moving a block copies no page. Only `active-defrag-cycle-max 0` prevents every pass, and no

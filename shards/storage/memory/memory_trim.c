@@ -6,7 +6,9 @@
  * as used_memory approaches its limit. The block cache, which shard 0 ages, may hold half as much again.
  *
  * Spare buffers are simply freed once per period, because allocating them again is cheap. Each tick also looks for
- * shared lists of field names that no hash uses any more (hash_names.h). */
+ * shared lists of field names that no hash uses any more (hash_names.h).
+ *
+ * In a full cache, a heap of a few MiB releases and faults in pages often, because its share of the data varies. */
 #include "shards/storage/memory/memory_trim.h"
 
 #include "core/base/block_cache.h"

@@ -12,7 +12,9 @@
  *   I2  The old AOF stays valid until the new manifest replaces it, and is then kept in a subdirectory.
  *   I3  The data continues no replication stream, and proves nothing in an election.
  *   I4  A directive that was left in the configuration discards no saved write. Each restore records its value in
- *       the file DBFILENAME.preloaded before clients are served, and a start that would repeat it is refused. */
+ *       the file DBFILENAME.preloaded before clients are served, and a start that would repeat it is refused.
+ *
+ * Ignoring a repeated preload-file instead would skip a restore that was meant. */
 #include "core/config/sections/aof.h"
 #include "core/config/sections/snapshots.h"
 #include "core/os/runtime_file.h"

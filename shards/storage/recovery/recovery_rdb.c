@@ -5,7 +5,8 @@
  *   I3  A command in the file runs in one engine that has all earlier keys, also expired ones. Only a replica of Valkey
  *       stores such files, after a forkless full sync. So the load starts again that way at the first command.
  *
- * Running the commands after all keys would let SWAPDB and FLUSHDB affect keys that came later. */
+ * Running the commands after all keys would let SWAPDB and FLUSHDB affect keys that came later. One value is decoded by
+ * one thread. Without shard streams, repl-diskless-load has only one reader, because the index comes last. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"

@@ -1,5 +1,6 @@
 {{- if .Values.configCheck.enabled }}
-{{- /* The check must not use the server's volume, or the chart's own Secret, which this upgrade may be the first to create. */}}
+{{- /* The check must not use the server's volume, or the chart's own Secret, which this upgrade may be the first to create.
+It does not run before an installation, where a parent chart may not have created the Secrets yet. */}}
 {{- $values := deepCopy .Values }}
 {{- $_ := set $values.persistence "enabled" false }}
 {{- $_ := set $values.auth "enabled" (and .Values.auth.enabled (ne .Values.auth.existingSecret "")) }}

@@ -1,3 +1,7 @@
+{{- /* Sentinels have a StatefulSet of their own, so that a server's restart takes no vote away. Nodes are known by host
+name, because a pod's address changes. A pod needs no preStop hook, because a primary hands over on SIGTERM.
+The configuration and the scripts are annotations, so `kubectl describe pod` prints them. With a ConfigMap for each
+revision, Helm would delete the old one while pods still need it. */}}
 {{- $roles := include "basalt.roles" . | fromYaml }}
 {{- range $role, $set := $roles }}
 {{- $this := list $ $role }}
