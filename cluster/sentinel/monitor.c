@@ -5,7 +5,9 @@
  *
  * master-reboot-down-after-period limits the time that a restarted primary may spend loading. Under
  * min-replicas-to-ack, down-after-milliseconds limits it too. A primary that reports being a replica, as when all data
- * nodes have lost their `dir`, is down after down-after-milliseconds and two periods of INFO, which are 20 seconds. */
+ * nodes have lost their `dir`, is down after down-after-milliseconds and two periods of INFO, which are 20 seconds.
+ *
+ * A PING that gets BUSY counts as unanswered. SCRIPT KILL is sent only once the node is considered down. */
 #include "cluster/sentinel/monitor.h"
 
 #include "cluster/sentinel/address.h"

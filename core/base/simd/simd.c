@@ -3,7 +3,9 @@
  * Each kernel passes what does not fill its vectors to the portable version.
  *
  * Non-temporal stores gain nothing once they have the fence that other threads need. The union of intsets has no
- * kernel, because that needs a sorting network for each width. */
+ * kernel, because that needs a sorting network for each width.
+ *
+ * The NEON version is tested under QEMU, and its speed has not been measured. */
 #include "core/base/simd.h"
 
 #include "core/base/min_max.h"

@@ -1,4 +1,7 @@
-/* plan.c: the rules of plan.h; the first that applies decides. */
+/* plan.c: the rules of plan.h; the first that applies decides.
+ *
+ * An EXEC that may follow a link to another shard (linked_keys.h) may be retried. So it runs like a script with
+ * undeclared keys: it has an undo log, and borrows the keys that it lacks. */
 #include "shards/frontend/route/plan.h"
 
 /* True if the request may cause both Pub/Sub messages and keyspace events. Only a transaction that runs in one place

@@ -1,6 +1,9 @@
 /* prefix_sample.c: a binary heap of the keys with the highest priorities.
  *
- *   I1  No key in the heap has a lower priority than its parent. */
+ *   I1  No key in the heap has a lower priority than its parent.
+ *
+ * There is one sample for the server. One for each shard would multiply the memory, or give a hash tag only its shard's
+ * part. The counts that follow are kept by each shard, because shared ones would be written for each key. */
 #include "shards/server/prefixes/prefix_sample.h"
 
 #include "core/base/keyhash.h"

@@ -13,7 +13,11 @@
  * with a delay.
  *
  * Without /proc, the server may grow by 256 MiB. The scans' own buffers take about 1 % of the data, and at least 6
- * MiB. */
+ * MiB.
+ *
+ * Those buffers are divided in advance. If the scans borrowed in turn, each heap would keep its freed pages for a
+ * while, and the resident memory would be the sum of the peaks. With many shards and little data, blocks are therefore
+ * smaller, and more large values are serialized twice. */
 #include "shards/storage/persistence/snapshot_budget.h"
 
 #include "core/base/heap.h"
