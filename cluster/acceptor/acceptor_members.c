@@ -12,7 +12,11 @@
  * down. When they return they replace it, and its writes are lost, unless a second such replica follows it.
  *
  * A member that is away while the setting goes to 0 still asks for a proof, until it or its elector hears of that. If
- * it is also away when the setting returns, it is no longer a member. */
+ * it is also away when the setting returns, it is no longer a member.
+ *
+ * Until the first membership, a failover is Redis's, but waits for all replicas to answer, and a sentinel that has
+ * restarted waits for the primary. A group that has had the setting before refuses writes during that time. When the
+ * setting goes to 0, the commands that wait for a replica finish normally. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "core/base/num.h"
 

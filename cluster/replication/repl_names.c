@@ -16,7 +16,11 @@
  * Names are *exchanged* if one command has the original name of another, which then means one command from Redis and
  * the other from Basalt. Tools and BACKUP still get the stream of such a server, with the original names. Unapplied
  * writes and slot migrations to Basalt have no offsets to keep, and always use the original names. A restart with
- * another digest drops the backlog. */
+ * another digest drops the backlog.
+ *
+ * A stock replica skips a command that it has under another name, and still acknowledges it. If only that replica has
+ * the line, its unexpected_error_replies is the only sign. Data from a Redis with exchanged names can move only in
+ * files. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"

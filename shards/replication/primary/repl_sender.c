@@ -33,7 +33,10 @@
  *       whole snapshot. Until they are sent, the sender's output has nothing else.
  *   I6  The pieces of a block follow each other, so a replica can decode a stream as it arrives.
  *
- * The primary holds new writes twice until the replica has loaded its snapshot: in the backlog, and in the senders. */
+ * The primary holds new writes twice until the replica has loaded its snapshot: in the backlog, and in the senders.
+ *
+ * While one shard runs a long command, the other shards' writes are still sent and answered, but no round ends, so WAIT
+ * waits. An established stream takes the place of an ordinary client, even if the replica is in priority-subnets. */
 #include "shards/replication/primary/repl_sender.h"
 
 #include "cluster/replication/repl_handshake.h"

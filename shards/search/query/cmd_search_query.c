@@ -3,7 +3,10 @@
  * A cursor of another user or index is reported as missing, so that the error does not confirm a guessed ID.
  *
  * Any connection to the same server can read a cursor, and each reply has the total of the whole result. FT.CURSOR GC
- * frees the user's expired cursors, which the server also does by itself. */
+ * frees the user's expired cursors, which the server also does by itself.
+ *
+ * Every shard parses a query, and all those copies count as its memory. A long query is cancelled even if its client
+ * closes only its sending side. */
 #include "core/config/sections/search.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog.h"

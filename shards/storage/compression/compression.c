@@ -15,7 +15,12 @@
  *   I2  No reclaim run may start during a load, and none would see the engines that are being filled. So each shard
  *       compresses its own values then. It goes on afterwards, rather than evict, until the data fits.
  *   I3  Commands that a full server allows, such as LPOP, make values plain. So a server with compressed values goes on
- *       compressing after compression-enabled is turned off, whenever it is far above its limit. */
+ *       compressing after compression-enabled is turned off, whenever it is far above its limit.
+ *
+ * A tiny cache that fills quickly can evict keys before its first dictionary is ready. With more shards than the
+ * default for its maxmemory, scripts on compressed values of 1 MiB can get the OOM error or evict keys, because each
+ * shard needs room for plain copies. With a flash tier too, limited databases can evict many keys after loading files
+ * that exceed maxmemory. */
 #include "shards/storage/compression/compression.h"
 
 #include "core/base/time_units.h"
