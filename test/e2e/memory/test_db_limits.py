@@ -435,8 +435,8 @@ def test_reserved_ram_is_not_lent_through_flash(new_server, flash_dir):
     server = new_server(shards=2, args={"maxmemory": 12 * MIB, "flash-size": "32mb", "db-maxmemory": [QUEUE, 8 * MIB, "noeviction"]} | flash_dir(), tier={})
     other, queue = server.client(), client_of(server, QUEUE)
     similar_values.write(queue, similar_values.noise(7000))
-    for at in range(0, 1 << 30, 1000):
-        if is_oom(other("MSET", *(word for i in range(at, at + 1000) for word in (f"{i:050}", 1)))):
+    for at in range(0, 1 << 30, 50):  # the last write that is admitted passes the limit, so it must be small
+        if is_oom(other("MSET", *(word for i in range(at, at + 50) for word in (f"{i:050}", 1)))):
             break
     assert used(other, 0) < 4 * MIB and stat(other, "flash_keys") == 0
 

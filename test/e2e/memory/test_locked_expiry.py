@@ -45,7 +45,10 @@ def test_a_busy_key_expires(new_server, locker, stat, create):
     listener("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", BUSY)
     lua = f"if n == {2 * CLIENTS} then {create} end redis.call('exists', KEYS[1]) for i = 1, 3e5 do end"
     start_calls(server, LOCKERS[locker](lua), calls)
-    assert [listener.read(), listener.read()] == [Push([b"invalidate", [BUSY.encode()]])] * 2  # created, and expired
+    invalidation = Push([b"invalidate", [BUSY.encode()]])
+    assert listener.read() == invalidation
+    if read_stat(admin, stat) == 0:  # otherwise a busy shard may have merged the creation and the expiry
+        assert listener.read() == invalidation
     assert int(admin("GET", CALLS)) < calls // 2
     assert read_stat(admin, stat) == 1
 

@@ -203,7 +203,9 @@ def test_maxclients_rejects_with_an_error(new_server):
 
 def test_maxclients_counts_over_all_shards(new_server):
     server = new_server(shards=7, args={"maxclients": "20"})
-    crowd = [server.client() for _ in range(40)]
+    crowd = [server.client()]
+    wait_for_info(crowd[0], "clients", "connected_clients", 1)  # the connection that has awaited the start is gone
+    crowd += [server.client() for _ in range(39)]
     served = 0
     for client in crowd:
         try:
