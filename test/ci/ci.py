@@ -507,6 +507,11 @@ def stage_soak_pipelines(tier, tally):
           env=servers("release", tier))
 
 
+def stage_soak_races(tier, tally):
+    """Random programs whose connections race, compared with Redis 8.8, for a fixed time"""
+    check(tally, PYTHON, "test/compat/race_long_run.py", "--minutes", SOAK_MINUTES, "--seed", seed(), env=servers("release", tier))
+
+
 def stage_soak_shapes(tier, tally):
     """Data of random shapes on a flash tier or compressed, under memory pressure, for a fixed time"""
     check(tally, PYTHON, "test/generators/shape_long_run.py", "--minutes", SOAK_MINUTES, "--seed", seed(), env=servers("release", tier))
@@ -645,7 +650,8 @@ STAGES = {
                                 "--matrix=1", marks=SCALED, BASALT_LONG="10"),
     "soak-e2e": pytest_stage("Longer end-to-end tests, and those that are too slow for CI", "test/e2e", "--matrix=1",
                              marks=SCALED, BASALT_LONG="5"),
-    **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_soak_shapes, stage_soak_operator),
+    **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_soak_races,
+              stage_soak_shapes, stage_soak_operator),
     "encodings": pytest_stage("Values around every threshold of the encodings, to and from all peers",
                               "test/generators/test_formats.py", "-n0", BASALT_LONG="10"),
     **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_recount, stage_tenant_costs, stage_shard_costs, stage_model),
