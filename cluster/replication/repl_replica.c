@@ -231,6 +231,11 @@ void repl_replica_note_blocked(struct repl_replica *replica, bool is_blocked, in
     replica->is_current &= !is_blocked;
 }
 
+bool repl_replica_is_current(const struct repl_replica *replica, const struct repl_backlog *backlog) {
+    return replica->is_current ||
+           (replica->blocked_ms < 0 && backlog->end - replica->sent_offset < REPL_PIECE_BYTES);
+}
+
 void repl_replica_note_sent(struct repl_replica *replica, const struct repl_backlog *backlog) {
     int64_t bytes = replica->offset - replica->sent_offset, unsent_bytes = backlog->end - replica->offset;
     bytes = MIN_OF(bytes, REPL_PIECE_BYTES); /* the first piece */

@@ -134,6 +134,10 @@ void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_
 /* Says whether its socket is full. */
 void repl_replica_note_blocked(struct repl_replica *replica, bool is_blocked, int64_t now_ms);
 
+/* True if replies should wait until their writes are in its socket. That never waits for the replica itself: the socket
+ * has room, and the replica is not making up a large lag. */
+bool repl_replica_is_current(const struct repl_replica *replica, const struct repl_backlog *backlog);
+
 /* The last output of repl_replica_poll has been handed to the socket. */
 void repl_replica_note_sent(struct repl_replica *replica, const struct repl_backlog *backlog);
 

@@ -1,9 +1,10 @@
-/* replica_sim.c: a primary with one or two replicas on shard streams, under the ledger
- * workload.
+/* replica_sim.c: a primary with one or two replicas on shard streams or the standard stream, under
+ * the ledger workload.
  *
  * Single streams stall or break at random points, and the primary is killed at a random step. Then the replica with the
  * higher offset is promoted, and the other continues from it. In other runs the replica has an AOF, and is killed or
  * loses power. See seeds.h for usage. */
+#include "core/config/sections/replication.h"
 #include "core/io/io_backend.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -27,7 +28,8 @@ struct run {
     struct node other;
     struct node_options replica_options, other_options;
     struct ledger *ledger;
-    bool is_cut; /* a stream has been */
+    bool is_cut;            /* a stream has been */
+    int64_t excused_offset; /* the primary's, when the socket of a standard stream was last full */
 };
 
 #define STEP_UNTIL(run, condition)                                                                           \
@@ -59,11 +61,29 @@ static void ask(struct run *run, const struct node *node, const char *command, s
     client_free(&c);
 }
 
+/* The other injected bugs are in shard streams. */
+static bool draws_standard_stream(struct run *run) {
+    enum injected bug = injected_bugs_current();
+    return (bug == INJECTED_NOTHING || bug == INJECTED_REPLY_BEFORE_MERGE) && one_in(run, 3);
+}
+
 static struct node_options draw_replica(struct run *run) {
     return (struct node_options){.shards = 1 + (unsigned)rng_below(&run->h.rng, 4),
                                  .is_visiting_on = !one_in(run, 4),
                                  .is_replica = true,
+                                 .is_standard = draws_standard_stream(run),
                                  .disk = 1};
+}
+
+/* True once the primary's replies wait for the replica's stream. */
+static bool is_served(const struct run *run, const struct node *replica) {
+    if (config_replication(&replica->config)->repl_shard_streams)
+        return link_of(replica)->has_stream_start;
+    REPL_EACH_SESSION(session, run->h.node.server->repl.primary) {
+        if (session->senders == NULL && !repl_replica_is_streaming(&session->replica))
+            return false;
+    }
+    return atomic_load(&replica->server->is_link_up);
 }
 
 static void add_other(struct run *run) {
@@ -95,9 +115,10 @@ static void set_up(struct run *run, bool has_aof) {
     run->replica_options.has_compression = h->options.has_compression;
     run->replica_options.tier = h->options.tier;
     run->replica_options.has_aof = has_aof;
+    run->replica_options.is_standard &= !has_aof; /* that applies a pipeline, not whole rounds */
     run->replica_options.appendfsync = one_in(run, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC;
     harness_add_replica(h, &run->replica_options);
-    STEP_UNTIL(run, link_of(&h->replica)->has_stream_start);
+    STEP_UNTIL(run, is_served(run, &h->replica));
     if (h->seed % FORGET_ONE_IN == 1)
         forget_stream(run);
     if (!has_aof && one_in(run, 2))
@@ -133,23 +154,34 @@ static void cut_stream(struct run *run) {
     run->is_cut = true;
 }
 
+static void step_clients(struct run *run) {
+    harness_step(&run->h);
+    REPL_EACH_SESSION(session, run->h.node.server->repl.primary) {
+        if (session->senders == NULL && session->replica.blocked_ms >= 0)
+            run->excused_offset = offset_of(&run->h.node);
+    }
+}
+
 static void run_clients(struct run *run, bool may_cut) {
     for (uint64_t steps = rng_below(&run->h.rng, RUN_STEPS_MAX); steps > 0 && !run->h.has_failed; steps--) {
-        harness_step(&run->h);
+        step_clients(run);
         if (may_cut && one_in(run, RUN_STEPS_MAX / 4))
             cut_stream(run);
     }
 }
 
-/* Stops one thread for good. The others must not promise anything that depends on it. */
-static void run_without_shard(struct run *run, const struct node *node) {
-    struct harness *h = &run->h;
-    const struct shard *shard = node->server->shards[rng_below(&h->rng, node->server->shard_count)];
+static void stop_thread(struct harness *h, const struct shard *shard) {
     for (struct sched_task *task = h->sched.tasks; task < h->sched.tasks + h->sched.count; task++)
         if (task->thread == &shard->thread)
             task->stalled_until = UINT64_MAX;
+}
+
+/* Stops one thread for good. The others must not promise anything that depends on it. */
+static void run_without_shard(struct run *run, const struct node *node) {
+    struct harness *h = &run->h;
+    stop_thread(h, node->server->shards[rng_below(&h->rng, node->server->shard_count)]);
     for (unsigned steps = 0; steps < STALL_STEPS && !h->has_failed; steps++)
-        harness_step(h);
+        step_clients(run);
 }
 
 static void drop_clients(struct run *run) {
@@ -179,11 +211,34 @@ static void crash_replica(struct run *run) {
 
 /* ---- the primary fails ---- */
 
-static bool has_full_socket(const struct server *server) {
+static bool has_full_socket(const struct run *run) {
+    const struct server *server = run->h.node.server;
     for (unsigned i = 0; i < server->shard_count; i++)
         if (server->shards[i]->as_primary->has_unsent)
             return true;
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        const struct repl_replica *replica = &session->replica;
+        if (session->senders == NULL &&
+            (replica->blocked_ms >= 0 || replica->sent_offset < run->excused_offset))
+            return true;
+    }
     return false;
+}
+
+/* A simulated kill resets the link, which discards what is in flight. So the primary first hangs until the replica has
+ * what the kernel was given. */
+static void deliver_standard_stream(struct run *run, const struct node *replica) {
+    const struct server *server = run->h.node.server;
+    int64_t offset = INT64_MAX;
+    if (config_replication(&replica->config)->repl_shard_streams)
+        return;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        stop_thread(&run->h, server->shards[i]);
+    REPL_EACH_SESSION(session, server->repl.primary) {
+        if (session->senders == NULL)
+            offset = MIN_OF(session->replica.sent_offset, offset);
+    }
+    STEP_UNTIL(run, offset_of(replica) >= offset);
 }
 
 static void promote(struct run *run, const struct node *node, enum ledger_promise promise) {
@@ -221,8 +276,12 @@ static void fail_over(struct run *run) {
     struct harness *h = &run->h;
     const struct node *first = &h->replica, *second = &run->other;
     bool is_sibling = second->is_up && !run->other_options.is_chained;
-    bool is_complete = !run->is_cut && !has_full_socket(h->node.server);
-    is_complete &= !is_sibling || link_of(second)->has_stream_start;
+    bool is_complete = !run->is_cut && !has_full_socket(run);
+    is_complete &= !is_sibling || is_served(run, second);
+    if (is_complete)
+        deliver_standard_stream(run, first);
+    if (is_complete && is_sibling)
+        deliver_standard_stream(run, second);
     node_kill(&h->node, false);
     for (unsigned i = 0; i < h->client_count; i++)
         if (h->clients[i].port == NODE_PORT)

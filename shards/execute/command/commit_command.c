@@ -27,18 +27,16 @@ static inline bool needs_store(const struct shard *shard, bool is_in_aof) {
 /* Returns the LSN that a read must wait for if it has seen the effect at `lsn`, or 0 if it need not wait. */
 static inline uint64_t wait_for_seen(const struct shard *shard, uint64_t lsn) {
     const struct commit *commit = shard->commit;
-    if ((lsn & LSN_IS_REPLICATED) && lsn > commit->limits[COMMIT_REPLICAS] && !INJECTED(NO_READ_ACK_WAIT))
+    if ((lsn & LSN_IS_REPLICATED) && lsn > commit_replicated_limit(commit) && !INJECTED(NO_READ_ACK_WAIT))
         return lsn;
     bool must_wait = lsn > commit->stored_limit && needs_store(shard, false) && !INJECTED(NO_READ_WAIT);
     return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
 }
 
-/* Returns the LSN that the command which produced the effect at `lsn` must wait for, or 0. Unlike a read, it also waits
- * for COMMIT_MERGED. */
+/* Returns the LSN that the command which produced the effect at `lsn` must wait for, or 0. */
 static inline uint64_t wait_for_own(const struct shard *shard, uint64_t lsn, bool is_in_aof) {
     const struct commit *commit = shard->commit;
-    if ((lsn & LSN_IS_REPLICATED) &&
-        lsn > MIN_OF(commit->limits[COMMIT_MERGED], commit->limits[COMMIT_REPLICAS]))
+    if ((lsn & LSN_IS_REPLICATED) && lsn > commit_replicated_limit(commit))
         return lsn;
     bool must_wait = lsn > commit->stored_limit && needs_store(shard, is_in_aof);
     return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;
@@ -51,7 +49,7 @@ static inline uint64_t wait_for_both(const struct shard *shard, const uint64_t l
 
 uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash) {
     const struct commit *commit = shard->commit;
-    if (commit->newest[0] <= MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
+    if (commit_is_complete(commit))
         return 0;
     uint64_t last = last_writes_find(&commit->last_writes, hash);
     return lsn_later(wait_for_seen(shard, last), wait_for_both(shard, commit->floor));

@@ -230,8 +230,6 @@ ATTR_HOT_INLINE struct batch *batch_arrive(struct shard *shard, struct message *
 
 /* Begins a batch on a shard with an AOF or replicas. */
 ATTR_NOINLINE static void batch_begin_effects(struct shard *shard, const struct batch *batch) {
-    if (shard->has_lsns)
-        commit_check_alarm(shard, batch->sent_ns);
     effect_log_advance(shard, batch->message.number, batch->sent_ns);
     if (batch->is_multicast && effect_log_is_on(shard))
         effect_log_begin_group(shard, batch->writers, batch->writers ? commit_cut(shard) : 0);

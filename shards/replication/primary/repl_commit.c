@@ -1,5 +1,10 @@
 /* repl_commit.c: translates the replicas' offsets into rounds, and rounds into each shard's LSNs.
  *
+ * The rule. A reply leaves only after the writes that it reveals have been handed to the kernel for every replica that
+ * keeps up, and acknowledged by min-replicas-to-ack of them. A replica whose socket is full, or that is still syncing
+ * or catching up, delays no reply. A shard stream is sent by the shard itself (repl_round_flush). The standard stream
+ * and the acknowledgements go by rounds, which therefore follow each other without a pause while replies wait for them.
+ *
  * Each shard remembers its cut at each marker, and shard 0 the offset at which each round ends. A round holds whole
  * transactions and all that precedes them, so it is acknowledged as a whole. Shard 0 publishes the last round that has
  * reached each goal, and sends a message only to the shards that hold replies for it.
@@ -27,8 +32,7 @@
  * enough replicas have reached the primary's offset, because it may hold writes that no other node has.
  *
  * A replica acknowledges only what it has applied and written to its AOF. Subscribers, MONITOR and a replica's readers
- * can see a write before that. Even without the setting, replies to writes wait while the standard stream is
- * MERGED_LAG_NS behind, which bounds what a failover loses if one shard is stuck.
+ * can see a write before that.
  *
  * The timeout is noticed at a tick, so UNCONFIRMED can come up to 0.2 seconds late at the default hz. A shutdown closes
  * the connection of a client whose reply still waits. */
@@ -49,15 +53,23 @@
 
 #include <limits.h>
 
-enum { MERGED_LAG_NS = 4 * NS_PER_MS, MARKS_MAX = 4096 };
+enum { MARKS_MAX = 4096 };
 
 enum goal { GOAL_SENT, GOAL_ACKED, GOAL_COUNT };
+
+static const enum commit_condition goal_conditions[GOAL_COUNT] = {COMMIT_MERGED, COMMIT_REPLICAS};
+
+/* What decides whether the conditions apply. Shard 0 broadcasts each change. */
+struct duties {
+    bool is_leading;  /* the server follows no other */
+    bool has_readers; /* a replica reads the standard stream */
+};
 
 /* Where a round ends: at an LSN of one shard, or at an offset. */
 struct mark {
     uint64_t round;
     uint64_t end;
-    int64_t since_ns; /* of the shard's first record in it, or of its merge */
+    int64_t since_ns; /* of its merge; only with an offset */
 };
 
 struct mark_array DYNARRAY(struct mark);
@@ -68,16 +80,14 @@ struct repl_commit {
     alignas(CACHE_LINE_BYTES) struct mark_array cuts[GOAL_COUNT];
     const struct repl_goals *goals; /* a copy of the pointer, away from what shard 0 writes */
     uint64_t sealed_cut;
-    int64_t open_since_ns; /* of the first record after the last marker; 0: there is none */
-    bool is_leading;       /* the server follows no other */
+    struct duties duties;
 };
 
 /* Per server. Any thread reads `reached`; the rest belongs to shard 0. */
 struct repl_goals {
-    /* For GOAL_SENT, UINT64_MAX while no replica reads the merged stream. */
     alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reached[GOAL_COUNT];
     alignas(CACHE_LINE_BYTES) struct mark_array ends[GOAL_COUNT]; /* I2 */
-    bool is_leading;
+    struct duties duties;
 };
 
 static void add_mark(struct mark_array *list, struct mark mark) {
@@ -103,14 +113,13 @@ static struct mark take_marks(struct mark_array *list, uint64_t round, uint64_t 
 void repl_commit__init(struct shard *shard) {
     struct repl_commit *local = mem_zalloc_aligned(sizeof *local, CACHE_LINE_BYTES);
     shard->as_primary->commit = local;
-    local->is_leading = !shard->engine.is_replica;
+    local->duties.is_leading = !shard->engine.is_replica;
     local->sealed_cut = 1;
 }
 
 struct repl_goals *repl_commit__new_goals(const struct shard *shard) {
     struct repl_goals *goals = mem_zalloc_aligned(sizeof *goals, CACHE_LINE_BYTES);
-    atomic_init(&goals->reached[GOAL_SENT], UINT64_MAX);
-    goals->is_leading = !shard->engine.is_replica;
+    goals->duties.is_leading = !shard->engine.is_replica;
     return goals;
 }
 
@@ -135,16 +144,16 @@ static bool is_stopping(const struct shard *shard) {
     return atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
-/* Forgets the rounds that have reached the goal, and raises the condition's limit to their end. If it applies, asks for
- * a message about the next round. */
-static void catch_up(struct shard *shard, enum goal goal, enum commit_condition condition) {
+/* Forgets the rounds that have reached the goal, raises its condition's limit to their end, and asks for a message
+ * about the next round. */
+static void catch_up(struct shard *shard, enum goal goal) {
     struct repl_commit *local = shard->as_primary->commit;
     const atomic_uint_fast64_t *reached = &local->goals->reached[goal];
     struct mark_array *cuts = &local->cuts[goal];
     uint64_t lsn = 0;
     while (cuts->count != 0) {
         uint64_t next = cuts->items[0].round;
-        if (is_holding(shard, condition) && atomic_load(&local->awaited[goal]) != next)
+        if (atomic_load(&local->awaited[goal]) != next)
             atomic_store(&local->awaited[goal], next); /* I1 */
         YIELD_POINT();
         uint64_t round = atomic_load(reached);
@@ -153,58 +162,36 @@ static void catch_up(struct shard *shard, enum goal goal, enum commit_condition 
             break;
         lsn = take_marks(cuts, round, UINT64_MAX).end;
     }
-    if (lsn > commit_get_limit(shard->commit, condition))
-        commit_set_limit(shard, condition, lsn);
-}
-
-/* The time from which writes must wait for the merged stream, or INT64_MAX. */
-static int64_t merged_deadline_ns(const struct shard *shard) {
-    const struct repl_commit *local = shard->as_primary->commit;
-    const struct mark_array *cuts = &local->cuts[GOAL_SENT];
-    int64_t since_ns = cuts->count != 0 ? cuts->items[0].since_ns : local->open_since_ns;
-    bool applies = since_ns != 0 && shard->repl_log->is_on && !is_stopping(shard) &&
-                   atomic_load(&local->goals->reached[GOAL_SENT]) != UINT64_MAX;
-    return applies ? since_ns + MERGED_LAG_NS : INT64_MAX;
-}
-
-/* `now_ns` may be too early, as long as COMMIT_MERGED does not apply. */
-static void update_merged(struct shard *shard, int64_t now_ns) {
-    catch_up(shard, GOAL_SENT, COMMIT_MERGED);
-    if (!is_holding(shard, COMMIT_MERGED) && now_ns >= merged_deadline_ns(shard)) {
-        commit_set_limit(shard, COMMIT_MERGED, commit_cut(shard));
-        catch_up(shard, GOAL_SENT, COMMIT_MERGED);
-    }
-    int64_t deadline_ns = merged_deadline_ns(shard);
-    if (now_ns < deadline_ns)
-        commit_set_limit(shard, COMMIT_MERGED, UINT64_MAX);
-    commit_set_alarm(shard->commit, now_ns < deadline_ns ? deadline_ns : INT64_MAX, update_merged);
+    if (lsn != 0)
+        commit_set_limit(shard, goal_conditions[goal], lsn);
 }
 
 static void update(struct shard *shard) {
-    catch_up(shard, GOAL_ACKED, COMMIT_REPLICAS);
-    update_merged(shard, is_holding(shard, COMMIT_MERGED) ? io_fresh_ns(shard->io) : 0);
+    for (unsigned goal = 0; goal < GOAL_COUNT; goal++)
+        catch_up(shard, goal);
 }
 
-static bool has_open_records(struct shard *shard) {
+/* The condition needs the log, so it also changes at the markers that turn that on and off. */
+static void switch_sent(struct shard *shard) {
     struct repl_commit *local = shard->as_primary->commit;
-    if (commit_cut(shard) == local->sealed_cut)
-        return false;
-    if (local->open_since_ns == 0)
-        local->open_since_ns = io_fresh_ns(shard->io);
-    return true;
+    if (!local->duties.has_readers || !shard->repl_log->is_on || INJECTED(REPLY_BEFORE_MERGE)) {
+        commit_set_limit(shard, COMMIT_MERGED, UINT64_MAX);
+        DYNARRAY_DEINIT(&local->cuts[GOAL_SENT]);
+    } else if (!is_holding(shard, COMMIT_MERGED)) {
+        commit_set_limit(shard, COMMIT_MERGED, commit_cut(shard));
+    }
 }
 
 void repl_commit__seal(struct shard *shard, uint64_t round) {
     struct repl_commit *local = shard->as_primary->commit;
-    if (!has_open_records(shard))
+    switch_sent(shard);
+    struct mark mark = {.round = round, .end = commit_cut(shard)};
+    if (mark.end == local->sealed_cut)
         return;
-    struct mark mark = {round, commit_cut(shard), local->open_since_ns};
     local->sealed_cut = mark.end;
-    local->open_since_ns = 0;
-    if (shard->repl_log->is_on)
-        add_mark(&local->cuts[GOAL_SENT], mark);
-    if (is_holding(shard, COMMIT_REPLICAS))
-        add_mark(&local->cuts[GOAL_ACKED], mark);
+    for (unsigned goal = 0; goal < GOAL_COUNT; goal++)
+        if (is_holding(shard, goal_conditions[goal]))
+            add_mark(&local->cuts[goal], mark);
 }
 
 static int64_t now_ms_above_zero(const struct shard *shard) {
@@ -214,9 +201,9 @@ static int64_t now_ms_above_zero(const struct shard *shard) {
 bool repl_commit__check(struct shard *shard) {
     if (LIKELY(!shard->repl_log->is_on && !is_holding(shard, COMMIT_REPLICAS)))
         return false;
-    bool needs_round = shard->repl_log->is_on && has_open_records(shard);
+    bool needs_round = shard->repl_log->is_on && commit_cut(shard) != shard->as_primary->commit->sealed_cut;
     update(shard);
-    if (UNLIKELY(is_stopping(shard)) && is_holding(shard, COMMIT_REPLICAS))
+    if (UNLIKELY(is_stopping(shard)) && commit_replicated_limit(shard->commit) != UINT64_MAX)
         pending_replies_expire(shard, now_ms_above_zero(shard), 0);
     return needs_round;
 }
@@ -235,7 +222,8 @@ bool repl_commit_has_timeouts(const struct shard *shard) {
 /* `is_inherited`: the data may hold writes that were never acknowledged, and that the next failover would lose. */
 static void switch_acks(struct shard *shard, bool is_inherited) {
     struct repl_commit *local = shard->as_primary->commit;
-    bool is_wanted = local->is_leading && config_replication(shard->engine.config)->min_replicas_to_ack != 0;
+    bool is_wanted =
+        local->duties.is_leading && config_replication(shard->engine.config)->min_replicas_to_ack != 0;
     if (is_wanted == is_holding(shard, COMMIT_REPLICAS))
         return;
     if (is_wanted) {
@@ -244,8 +232,8 @@ static void switch_acks(struct shard *shard, bool is_inherited) {
             commit_note_unkeyed(shard, COMMIT_EFFECT_DATA);
         return;
     }
-    catch_up(shard, GOAL_ACKED, COMMIT_REPLICAS);
-    if (!local->is_leading || atomic_load(&shard->server->is_replica)) /* I4 */
+    catch_up(shard, GOAL_ACKED);
+    if (!local->duties.is_leading || atomic_load(&shard->server->is_replica)) /* I4 */
         commit_abandon(shard);
     commit_set_limit(shard, COMMIT_REPLICAS, UINT64_MAX);
     DYNARRAY_DEINIT(&local->cuts[GOAL_ACKED]);
@@ -263,15 +251,27 @@ void repl_commit_configure(struct shard *shard) {
 
 /* ---- shard 0: the role ---- */
 
-struct role_message {
+struct duties_message {
     struct message message;
-    bool is_leading;
+    struct duties duties;
 };
 
-static void on_role(struct shard *shard, struct message *message) {
-    shard->as_primary->commit->is_leading = CONTAINER_OF(message, struct role_message, message)->is_leading;
+static void on_duties(struct shard *shard, struct message *message) {
+    shard->as_primary->commit->duties = CONTAINER_OF(message, struct duties_message, message)->duties;
     mem_free(message);
     switch_acks(shard, true);
+    switch_sent(shard);
+}
+
+static void broadcast_duties(struct shard *shard) {
+    struct message *messages[SHARDS_MAX];
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        struct duties_message *copy = mem_alloc(sizeof *copy);
+        *copy = (struct duties_message){.message.run = on_duties,
+                                        .duties = shard->server->repl.primary->goals->duties};
+        messages[i] = &copy->message;
+    }
+    delivery_broadcast(shard, messages);
 }
 
 static void set_acking_replicas(struct server *server, int count) {
@@ -280,18 +280,12 @@ static void set_acking_replicas(struct server *server, int count) {
 }
 
 static void set_leading(struct shard *shard, bool is_leading) {
-    struct server *server = shard->server;
-    struct message *messages[SHARDS_MAX];
-    if (is_leading == server->repl.primary->goals->is_leading)
+    struct duties *duties = &shard->server->repl.primary->goals->duties;
+    if (is_leading == duties->is_leading)
         return;
-    server->repl.primary->goals->is_leading = is_leading;
-    set_acking_replicas(server, 0);
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        struct role_message *role = mem_alloc(sizeof *role);
-        *role = (struct role_message){.message.run = on_role, .is_leading = is_leading};
-        messages[i] = &role->message;
-    }
-    delivery_broadcast(shard, messages);
+    duties->is_leading = is_leading;
+    set_acking_replicas(shard->server, 0);
+    broadcast_duties(shard);
 }
 
 /* The message precedes every command that a client sends after it has learned of the role. */
@@ -327,9 +321,20 @@ static void publish(struct shard *shard, enum goal goal, uint64_t round) {
     }
 }
 
-/* True if writes wait when the merged stream falls behind for this replica. */
-static bool reads_merged_stream(const struct repl_session *session) {
+static bool reads_standard_stream(const struct repl_session *session) {
     return repl_replica_is_streaming(&session->replica) && !repl_sender__have_taken_over(session);
+}
+
+static void update_readers(struct shard *shard) {
+    struct repl_primary *primary = shard->server->repl.primary;
+    bool has_readers = false;
+    REPL_EACH_SESSION(session, primary) {
+        has_readers |= reads_standard_stream(session) && !shard->server->repl.history->is_following;
+    }
+    if (has_readers == primary->goals->duties.has_readers || is_stopping(shard))
+        return;
+    primary->goals->duties.has_readers = has_readers;
+    broadcast_duties(shard);
 }
 
 void repl_commit__advance_sent(struct shard *shard) {
@@ -337,18 +342,14 @@ void repl_commit__advance_sent(struct shard *shard) {
     struct repl_primary *primary = shard->server->repl.primary;
     struct mark_array *ends = &primary->goals->ends[GOAL_SENT];
     int64_t offset = INT64_MAX;
-    bool is_needed = false;
+    if (is_stopping(shard)) /* the replicas are dropped, but have not been sent the rest */
+        return;
     REPL_EACH_SESSION(session, primary) {
-        const struct repl_replica *replica = &session->replica;
-        if (!reads_merged_stream(session) || history->is_following)
-            continue;
-        is_needed = true;
-        if (replica->is_current && replica->sent_offset < offset)
-            offset = replica->sent_offset;
+        if (reads_standard_stream(session) && repl_replica_is_current(&session->replica, &history->backlog))
+            offset = MIN_OF(session->replica.sent_offset, offset);
     }
     (void)take_marks(ends, UINT64_MAX, (uint64_t)offset);
-    uint64_t round = ends->count != 0 ? ends->items[0].round - 1 : history->merged_round;
-    publish(shard, GOAL_SENT, is_needed ? round : UINT64_MAX);
+    publish(shard, GOAL_SENT, ends->count != 0 ? ends->items[0].round - 1 : history->merged_round);
 }
 
 /* True for a server that a failover could promote. A connection that its replica has replaced may still be open. */
@@ -379,8 +380,7 @@ static void advance_acked(struct shard *shard, int64_t limit) {
     struct repl_primary *primary = server->repl.primary;
     struct mark_array *ends = &primary->goals->ends[GOAL_ACKED];
     int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
-    uint64_t round = 0, reported = atomic_load(&primary->reported_round);
-    primary->urgent_round = MAX_OF(primary->urgent_round, reported); /* replies wait for it */
+    uint64_t round = 0;
     while (ends->count != 0 && (int64_t)ends->items[0].end <= limit &&
            repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)
         round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;
@@ -417,17 +417,22 @@ void repl_commit__note_round(struct shard *shard) {
 void repl_commit_run(struct shard *shard, struct repl_commit_facts facts) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
-    struct repl_goals *goals = server->repl.primary->goals;
-    if (config_replication(shard->engine.config)->min_replicas_to_ack != 0)
+    struct repl_primary *primary = server->repl.primary;
+    struct repl_goals *goals = primary->goals;
+    bool needs_acks = config_replication(shard->engine.config)->min_replicas_to_ack != 0;
+    update_readers(shard);
+    if (needs_acks || goals->duties.has_readers) /* replies wait for the next round */
+        primary->urgent_round = MAX_OF(atomic_load(&primary->reported_round), primary->urgent_round);
+    if (needs_acks)
         advance_acked(shard, facts.count_limit);
     else if (goals->ends[GOAL_ACKED].count != 0) /* not overdue when the setting is turned on */
         goals->ends[GOAL_ACKED].items[0].since_ns = io_now_ns(shard->io);
     if (history->is_following && !facts.is_role_changing && atomic_load(&server->is_replica))
         set_leading(shard, false); /* I4 */
-    if (!goals->is_leading || !history->is_active)
+    if (!goals->duties.is_leading || !history->is_active)
         goals->ends[GOAL_SENT].count = goals->ends[GOAL_ACKED].count = 0; /* I2 */
     repl_commit__advance_sent(shard);
-    if (!goals->is_leading)
+    if (!goals->duties.is_leading)
         set_acking_replicas(server, INT_MAX); /* keeps a replica's reads on the fast path */
     else if (is_overdue(shard))
         set_acking_replicas(server, 0);

@@ -1,7 +1,7 @@
 /* repl_commit.h: the two conditions of the commit rule that follow the rounds (commit.h).
  *
  *   COMMIT_REPLICAS   min-replicas-to-ack replicas have acknowledged the round that holds the write
- *   COMMIT_MERGED     the shard's oldest record that replicas of the merged stream lack is only a few milliseconds old
+ *   COMMIT_MERGED     that round has been handed to the kernel for the replicas that read the standard stream
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -39,7 +39,7 @@ struct repl_goals *repl_commit__new_goals(const struct shard *shard);
 /* The writes of history->merged_round have just got their offsets. */
 void repl_commit__note_round(struct shard *shard);
 
-/* Releases the replies that wait for the merged stream, as far as it has reached the sockets. */
+/* Releases the replies that wait for the standard stream, as far as it has reached the sockets. */
 void repl_commit__advance_sent(struct shard *shard);
 
 /* The number of replicas that count for min-replicas-to-ack and have acknowledged `offset`. */

@@ -135,10 +135,14 @@ static void send_progress(const struct repl_link *link, struct progress progress
 
 static void report_link_progress(struct repl_link *link) {
     const struct conn *conn = link->conn;
+    bool is_queued = io_stream_is_borrowing(&conn->stream); /* the kernel gets it in the next poll */
+    if (is_queued && link->is_sending)
+        repl_wake(conn->host->ctx);
     struct progress progress = {
         .has_input = link->has_new_ack || conn->activity.net_in_bytes != link->reported_input_bytes,
         .has_ack = link->has_new_ack,
-        .has_sent = link->is_sending && conn->out.len + conn->waiting.bytes + conn->order.stored_bytes == 0,
+        .has_sent = link->is_sending && !is_queued &&
+                    conn->out.len + conn->waiting.bytes + conn->order.stored_bytes == 0,
         .is_blocked = !io_stream_can_send(&conn->stream) && !io_stream_has_sent(&conn->stream),
     };
     bool has_changed = progress.is_blocked != link->is_blocked;

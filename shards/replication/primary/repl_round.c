@@ -79,8 +79,8 @@
 #include "shards/runtime/yield.h"
 #include "shards/storage/persistence/snapshot.h"
 
-/* The minimum time between rounds grows with their cost. For replicas of the standard stream it bounds what a crash
- * loses: 1 ms at 64 shards. With shard streams it only delays what readers of the replica see. */
+/* The minimum time between rounds grows with their cost. It applies only if no reply waits for them, so it delays just
+ * what readers of a replica or of an export stream see. */
 static const struct interval {
     int64_t base_ns, per_shard_ns;
 } merged_interval = {200000, 12500}, held_interval = {1000000, 50000};

@@ -59,7 +59,6 @@
 void commit_init(struct commit *commit, unsigned shard_count, const atomic_bool *is_aof_lost) {
     commit->is_aof_lost = is_aof_lost;
     commit->lsn = 2;
-    commit->alarm_ns = INT64_MAX;
     commit->stored_limit = UINT64_MAX;
     for (unsigned i = 0; i < COMMIT_CONDITION_COUNT; i++)
         commit->limits[i] = UINT64_MAX;
@@ -173,8 +172,7 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     advance(shard, 0, stored, notify);
     commit_raise(&stored, atomic_load_explicit(&commit->committed[0], memory_order_relaxed));
     commit->stored_limit = stored;
-    advance(shard, LSN_IS_REPLICATED, MIN_OF(stored, MIN_OF(limits[COMMIT_MERGED], limits[COMMIT_REPLICAS])),
-            notify);
+    advance(shard, LSN_IS_REPLICATED, MIN_OF(stored, commit_replicated_limit(commit)), notify);
     if (commit->is_quiet)
         return;
     struct pending_progress progress = load_progress(commit);
@@ -223,11 +221,6 @@ void commit_abandon(struct shard *shard) {
     if (commit->newest[LSN_IS_REPLICATED] > commit->limits[COMMIT_REPLICAS] && !INJECTED(ACK_ON_DEMOTION))
         atomic_store_explicit(&commit->abandoned, commit_cut(shard), memory_order_relaxed); /* I4 */
     commit_set_limit(shard, COMMIT_REPLICAS, UINT64_MAX);
-}
-
-void commit_check_alarm(struct shard *shard, int64_t now_ns) {
-    if (now_ns >= shard->commit->alarm_ns)
-        shard->commit->on_alarm(shard, now_ns);
 }
 
 void commit_set_quiet(struct shard *shard, bool is_quiet) {

@@ -32,7 +32,7 @@ struct shard;
 enum commit_condition {
     COMMIT_AOF,      /* written to the AOF, or synced under appendfsync always */
     COMMIT_STREAMS,  /* handed to the kernel for every replica that gets one stream per shard */
-    COMMIT_MERGED,   /* not too far ahead of the merged stream; reads do not wait for it */
+    COMMIT_MERGED,   /* handed to the kernel for every replica that gets the standard stream */
     COMMIT_REPLICAS, /* acknowledged by min-replicas-to-ack replicas */
     COMMIT_CONDITION_COUNT,
 };
@@ -64,12 +64,10 @@ struct commit {
     struct last_writes last_writes;
     uint64_t stored_limit;                   /* see commit_stored_lsn */
     uint64_t limits[COMMIT_CONDITION_COUNT]; /* see commit_set_limit */
-    int64_t alarm_ns;                        /* see commit_set_alarm */
-    void (*on_alarm)(struct shard *shard, int64_t now_ns);
-    const atomic_bool *is_aof_lost; /* see commit_init */
-    struct commit_queue groups;     /* cross-shard transactions that have not committed */
-    struct shard_set to_notify[2];  /* coordinators that hold replies of this shard */
-    uint64_t (*notify_lsn)[2];      /* per coordinator: the highest LSN of its held replies */
+    const atomic_bool *is_aof_lost;          /* see commit_init */
+    struct commit_queue groups;              /* cross-shard transactions that have not committed */
+    struct shard_set to_notify[2];           /* coordinators that hold replies of this shard */
+    uint64_t (*notify_lsn)[2];               /* per coordinator: the highest LSN of its held replies */
     /* The key hashes of the running command. A count above COMMIT_HASHES_MAX means that it may access any key. */
     unsigned hash_count;
     uint64_t hashes[COMMIT_HASHES_MAX];
@@ -106,16 +104,10 @@ static inline uint64_t commit_get_limit(const struct commit *commit, enum commit
     return commit->limits[condition];
 }
 
-/* For a condition that depends on time: has `on_alarm` called before commands run at or after `at_ns` (monotonic;
- * INT64_MAX: never). There is one alarm, and it stays set. */
-static inline void commit_set_alarm(struct commit *commit, int64_t at_ns,
-                                    void (*on_alarm)(struct shard *shard, int64_t now_ns)) {
-    commit->alarm_ns = at_ns;
-    commit->on_alarm = on_alarm;
+/* The limit of the two conditions that concern only changes to the data. */
+static inline uint64_t commit_replicated_limit(const struct commit *commit) {
+    return MIN_OF(commit->limits[COMMIT_MERGED], commit->limits[COMMIT_REPLICAS]);
 }
-
-/* Call before each iteration and batch of a replicated shard. `now_ns` is a recent time, or 0. */
-void commit_check_alarm(struct shard *shard, int64_t now_ns);
 
 /* Stops waiting for COMMIT_REPLICAS. The replies that still wait for it become errors, because their outcome is
  * unknown. */
@@ -132,7 +124,7 @@ static inline uint64_t commit_stored_lsn(const struct commit *commit) {
 
 /* True if no read has to wait for any of the shard's effects. */
 static inline bool commit_is_complete(const struct commit *commit) {
-    return commit->newest[0] <= commit->stored_limit && commit->newest[0] <= commit->limits[COMMIT_REPLICAS];
+    return commit->newest[0] <= MIN_OF(commit->stored_limit, commit_replicated_limit(commit));
 }
 
 /* ---- effects ---- */

@@ -49,7 +49,6 @@
 #include "shards/replication/backup/backup.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/role/replication.h"
-#include "shards/request/commit/commit.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate_request.h"
@@ -235,7 +234,6 @@ static void event_loop_resume_conns(struct shard *shard) {
 /* Step 2: processes the inbox, and continues the work that waited for this thread. */
 static void event_loop_run_inbox(struct shard *shard) {
     int64_t received_ns = effect_log_is_on(shard) ? io_fresh_ns(shard->io) : 0;
-    commit_check_alarm(shard, received_ns);
     uint64_t number = effect_log_is_on(shard) ? stamp_clock_read(&shard->server->stamp_clock) : 0;
     shard_run_inbox(shard);
     effect_log_advance(shard, number, received_ns); /* the position of the local fast path */

@@ -1,4 +1,4 @@
-"""A primary does not get far ahead of the merged stream, and a slow replica does not stall it."""
+"""A primary sends each write on the standard stream before a reply shows it, and a slow replica does not stall it."""
 
 import signal
 import subprocess
@@ -6,13 +6,15 @@ import time
 
 import pytest
 
+from support import stall
 from support.placement import client_on, keys_of, shard_of
 from support.replication import DEBUG, RawReplica, info, wait_for_replicas
+from support.resp import Error
 from support.server import REDIS
 from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "save": ""}
-WINDOW_SECONDS = 0.005  # twice this is the promised bound
+WINDOW_SECONDS = 0.005
 SCRIPT = "redis.call('incr', KEYS[1]) while true do end"
 
 
@@ -33,7 +35,7 @@ def count_acknowledged(writers, keys):
     for _ in range(20):
         for i in active:
             writers[i].send("INCR", keys[i])
-        let_time_pass(WINDOW_SECONDS, "the lag is measured in time")
+        let_time_pass(WINDOW_SECONDS, "the shard gets stuck meanwhile")
         deadline = time.monotonic() + 0.05
         for i in list(active):
             if writers[i].is_silent(max(0.001, deadline - time.monotonic())) or not isinstance(reply := writers[i].reply(), int):
@@ -43,9 +45,50 @@ def count_acknowledged(writers, keys):
     return counts
 
 
+@pytest.mark.parametrize("shards, tls", [(1, False), (4, False), (4, True)])
+def test_a_promoted_redis_replica_has_the_last_acknowledged_write(new_server, shards, tls):
+    links = {"tls-replication": "yes"} if tls else {}
+    server = new_server(shards=shards, tls=tls, args=ARGS | links)
+    address = f"127.0.0.1 {server.tls_port if tls else server.port}"
+    survivor = new_server(program=REDIS, tls=tls, args={"replicaof": address, "save": ""} | links).client()
+    client = server.client()
+    wait_for_info(survivor, "replication", "master_link_status", "up")
+    client("SET", "count", 0)
+    wait_for_replicas(client)
+    assert [client("INCR", "count") for _ in range(50)][-1] == 50
+    server.kill()
+    wait_for_info(survivor, "replication", "master_link_status", "down")
+    assert survivor.pipeline("REPLICAOF NO ONE", "GET count") == ["OK", b"50"]
+
+
+@pytest.mark.parametrize("write, read", [
+    ("RPUSH {key} job", "LLEN {key}"), ("RPUSH {key} job", "BLPOP {key} 0"), ("MSET {key} 1 {other} 1", "MGET {other} missing"),
+    ("EVAL \"redis.call('set', KEYS[1], 1)\" 1 {key}", "EVAL_RO \"return redis.call('get', KEYS[1])\" 1 {key}")])
+def test_only_the_replies_that_show_a_write_wait_until_it_is_sent(new_server, write, read):
+    """The shard of the link is stopped, so nothing can be sent."""
+    server = new_server(shards=4, args=ARGS | stall.ARGS)
+    admin = server.client()
+    replica = RawReplica(server)
+    admin("SET", "online", 1)
+    assert replica.writes(admin)[-1] == "SET online 1"
+    link = replica_shard(admin)
+    own, other = [shard for shard in (1, 2, 3) if shard != link][:2]
+    key, untouched = keys_of(own, 4, 2)
+    names = {"key": key, "other": keys_of(other, 4)[0]}
+    writer, reader, bystander = (client_on(server, own) for _ in range(3))
+    with stall.stalled(server, link):
+        for client, line in ((writer, write), (reader, read.replace("missing", untouched))):
+            client.send_raw(line.format_map(names).encode() + b"\r\n")
+            stall.settle(bystander)
+            stall.wait_until_idle(server)
+        assert bystander("GET", untouched) is None
+        assert writer.is_silent(0.001) and reader.is_silent(0.001)
+    assert not isinstance(writer.reply(), Error) and reader.reply()
+
+
 @pytest.mark.parametrize("shards, where", [(1, "first"), (4, "first"), (4, "replica"), (16, "replica"), (16, "last")])
 @pytest.mark.parametrize("how", ["script", "busy script", "command"])
-def test_a_stuck_shard_loses_only_the_first_milliseconds_of_writes(new_server, shards, where, how):
+def test_a_stuck_shard_loses_no_acknowledged_write(new_server, shards, where, how):
     """The replica is Redis 8.8. A Redis primary acknowledges nothing while it is stuck."""
     server, replica = start_pair(new_server, shards)
     client = server.client()
@@ -65,7 +108,7 @@ def test_a_stuck_shard_loses_only_the_first_milliseconds_of_writes(new_server, s
     survivor = replica.client()
     wait_for_info(survivor, "replication", "master_link_status", "down")
     lost = [count - int(value or 0) for count, value in zip(counts, survivor("MGET", *keys))]
-    assert max(lost) <= 2, lost
+    assert max(lost) <= 0, lost
 
 
 @pytest.mark.parametrize("shards", [1, 4, 16])
@@ -94,7 +137,6 @@ def test_a_replica_in_a_full_sync_holds_no_reply(new_server):
     stuck.send("EVAL", SCRIPT, 1, keys_of(1, 4)[0])
     for count in range(1, 10):
         assert client("INCR", key) == count
-        let_time_pass(WINDOW_SECONDS, "the lag is measured in time")
     syncing.close()
     server.kill()
 

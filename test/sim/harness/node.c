@@ -107,6 +107,7 @@ static void node_configure(struct config *config, const struct node_options *opt
     config_security_mut(config)->enable_debug_command = PROTECTED_ACTION_YES;
     config_replication_mut(config)->repl_backlog_size = INT32_MAX;
     config_replication_mut(config)->repl_diskless_sync_delay = 0;
+    config_replication_mut(config)->repl_shard_streams = !options->is_standard;
     struct buf error = {0};
     must(config_put(config, config_id_of("save"), BYTES_LIT(""), &error));
     if (options->is_replica) {

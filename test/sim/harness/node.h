@@ -19,6 +19,7 @@ struct node_options {
     bool is_replica;       /* of the server on NODE_PORT */
     bool is_other;         /* a second replica, on NODE_OTHER_PORT */
     bool is_chained;       /* it replicates the first replica instead */
+    bool is_standard;      /* it reads the standard stream */
     bool is_cluster;       /* cluster-enabled, without a bus: the workload installs the views */
     unsigned disk;         /* of io_sim_fs */
     enum node_tier tier;   /* a server with a tier needs a disk of its own */
