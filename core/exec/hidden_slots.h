@@ -13,10 +13,12 @@ struct hidden_slots {
     unsigned next_trimmed; /* no lower slot is in `trimming` */
 };
 
+static inline bool hidden_slots_contain(const struct hidden_slots *hidden, unsigned slot) {
+    return slot_set_has(&hidden->importing, slot) || slot_set_has(&hidden->trimming, slot);
+}
+
 static inline bool hidden_slots_has(const struct engine *engine, unsigned slot) {
-    const struct hidden_slots *hidden = engine->hidden_slots;
-    return hidden != NULL &&
-           (slot_set_has(&hidden->importing, slot) || slot_set_has(&hidden->trimming, slot));
+    return engine->hidden_slots != NULL && hidden_slots_contain(engine->hidden_slots, slot);
 }
 
 static inline bool hidden_slots_has_entry(const struct engine *engine, const struct entry *e) {

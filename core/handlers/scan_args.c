@@ -48,6 +48,11 @@ struct bytes scan_args_pattern(struct bytes pattern) {
     return bytes_equal(pattern, BYTES_LIT("*")) ? BYTES_NONE : pattern.ptr == NULL ? BYTES_LIT("") : pattern;
 }
 
+size_t scan_args_step_keys(struct bytes pattern, size_t count_max) {
+    enum { STEP_PATTERN_BYTES = 64 << 10 };
+    return CLAMP(STEP_PATTERN_BYTES / (pattern.len + 1), 1, count_max);
+}
+
 bool scan_args_check_pattern(struct exec *x, struct bytes pattern) {
     return cmd_require(x, glob_is_linear(pattern), REPLY_ERR_COMPLEX_PATTERN);
 }
@@ -59,7 +64,7 @@ bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
         {"type", SCAN_ARGS_TYPE, 0, true}, /* last, because only a scan of keys has it */
     };
     struct opts opts;
-    int64_t count = 10;
+    int64_t count = SCAN_ARGS_DEFAULT_COUNT;
     bool is_parsed =
         opts_parse(x, from, options, COUNT_OF(options) - (x->command->merge != MERGE_CURSOR), &opts);
     args->pattern = BYTES_NONE;

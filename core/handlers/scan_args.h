@@ -5,6 +5,8 @@
 
 #include "core/handlers/opts.h"
 
+enum { SCAN_ARGS_DEFAULT_COUNT = 10 };
+
 struct scan_args {
     uint64_t cursor;
     size_t count;
@@ -30,6 +32,9 @@ bool scan_args_match(const struct scan_args *args, struct bytes text);
 
 /* Normalizes a MATCH pattern: "*" becomes BYTES_NONE, which skips matching. */
 struct bytes scan_args_pattern(struct bytes pattern);
+
+/* How many keys a step should scan. A match may read the whole pattern, so a step with a long one scans fewer. */
+size_t scan_args_step_keys(struct bytes pattern, size_t count_max);
 
 /* Starts the reply with the next cursor. The caller then writes one element. */
 void scan_args_reply_cursor(struct exec *x, uint64_t cursor);

@@ -43,6 +43,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->is_classified = ks->tier != NULL || (ks->compressor != NULL && ks->compressor->is_enabled);
     ks->totals = mem_zalloc(sizeof *ks->totals);
     ks->owns_totals = true;
+    link_init_head(&ks->listings);
     keyspace_prefetch__drop_cache(ks);
     if (options->has_slot_index)
         ks->slot_index = slot_index_new();
@@ -76,6 +77,7 @@ void keyspace_free(struct keyspace *ks) {
     keyspace_snapshot_end(ks);
     while (!keyspace_clear_step(ks, BUDGET_UNLIMITED))
         ;
+    keyspace_listing__end_all(ks);
     directory_deinit(&ks->directory, &ks->env);
     length_counts_shrink(&ks->length_counts);
     keyspace_prefetch__drop_cache(ks);
@@ -186,11 +188,20 @@ const struct term_index *keyspace_terms(const struct keyspace *ks) {
     return ks->terms;
 }
 
+ATTR_NOINLINE void keyspace__show_readers(struct keyspace *ks, struct entry *e) {
+    if (ks->snapshot != NULL)
+        keyspace__save(ks, e);
+    if (!link_is_empty(&ks->listings))
+        keyspace_listing__before_change(ks, keyspace_hash(ks, entry_key(e)));
+}
+
 /* Adds an entry whose key is not in the table, making room as needed. */
 static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle, uint64_t hash,
                             struct entry *e) {
     struct subtable *s = &handle->subtable;
     bool force = false;
+    if (UNLIKELY(ks->has_readers))
+        keyspace_listing__before_change(ks, hash);
     while (!subtable_add(s, hash, e, force)) {
         uint32_t next = subtable_is_empty(s) ? 1 : subtable_next_size(s->bucket_count);
         if (!subtable_is_empty(s) && !subtable_should_grow(s)) {
@@ -271,9 +282,10 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
 
 struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle,
                                struct subtable_pos pos) {
+    if (UNLIKELY(ks->has_readers))
+        keyspace__show_readers(ks, bucket_word_entry(subtable_pos_word(&handle->subtable, pos)));
     struct entry *e = subtable_remove(&handle->subtable, pos);
     prefetch_cache_invalidate(ks->prefetched, e);
-    keyspace__before_change(ks, e);
     ks->count--;
     ks->totals->count--;
     length_counts_remove(&ks->length_counts, entry_length_known_bin(e));

@@ -30,6 +30,7 @@ struct keyspace {
     uint64_t expire_hash;                     /* cursor of active expiry */
     const struct keyspace_snapshot *snapshot; /* active snapshot, or NULL */
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
+    bool has_readers;                         /* there is a snapshot or a listing */
     bool is_classified;                       /* keyspace_tier.c learns of every change */
     bool owns_totals;                         /* the keyspace is part of no other totals */
     struct prefetch_cache *prefetched;        /* never NULL; see keyspace_prefetch__drop_cache */
@@ -46,6 +47,7 @@ struct keyspace {
     struct size_index *sizes;               /* NULL until an entry is counted in a class */
     size_t blessed, blessed_expiring;       /* see struct keyspace_totals */
     struct keyspace_lent lent;
+    struct link listings; /* struct keyspace_listing */
 };
 
 /* Records that a count, size or expiry time of the keyspace has changed. */
@@ -100,11 +102,28 @@ unsigned keyspace_tier__sample(const struct keyspace *ks, struct size_draw draw,
 /* Passes the entry to the active snapshot unless it is already saved. */
 void keyspace__save(struct keyspace *ks, struct entry *e);
 
+/* Lets the listings visit the entries near a key that is about to be inserted, changed or removed. */
+void keyspace_listing__before_change(struct keyspace *ks, uint64_t hash);
+
+/* Ends the listings of an empty keyspace. */
+void keyspace_listing__end_all(struct keyspace *ks);
+
+static inline void keyspace__update_has_readers(struct keyspace *ks) {
+    ks->has_readers = ks->snapshot != NULL || !link_is_empty(&ks->listings);
+}
+
+/* The slow path of keyspace__before_change. */
+void keyspace__show_readers(struct keyspace *ks, struct entry *e);
+
 /* To be called before an entry of the table changes or leaves it. */
 static inline void keyspace__before_change(struct keyspace *ks, struct entry *e) {
-    if (UNLIKELY(ks->snapshot != NULL))
-        keyspace__save(ks, e);
+    if (UNLIKELY(ks->has_readers))
+        keyspace__show_readers(ks, e);
 }
+
+/* Visits exactly the entries whose position is in [position, end), which is not empty. */
+void keyspace__scan_range(const struct keyspace *ks, uint64_t position, uint64_t end,
+                          struct keyspace_visitor visitor);
 
 /* Removes and returns the entry at `pos`. Call keyspace__compact afterwards. */
 struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle, struct subtable_pos pos);

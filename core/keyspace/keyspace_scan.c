@@ -36,9 +36,10 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     scan->visitor.visit(scan->visitor.ctx, e, hash);
 }
 
-uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
-                       struct keyspace_visitor visitor) {
-    struct scan_state scan = {visitor, position, KEYSPACE_POSITION_END, 0};
+/* Like keyspace_scan. If `end` is not KEYSPACE_POSITION_END, the scan stops there instead of after `count` entries. */
+static uint64_t scan_until(const struct keyspace *ks, uint64_t position, uint64_t end, size_t count,
+                           struct keyspace_visitor visitor) {
+    struct scan_state scan = {visitor, position, end, 0};
     size_t buckets_max =
         count < SIZE_MAX / KEYSPACE_EMPTY_PER_ENTRY_MAX ? count * KEYSPACE_EMPTY_PER_ENTRY_MAX : SIZE_MAX;
     size_t buckets = 0;
@@ -71,6 +72,17 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
         }
     } while (hash != 0 && keyspace_position(hash) < scan.end);
     return scan.end;
+}
+
+uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
+                       struct keyspace_visitor visitor) {
+    return scan_until(ks, position, KEYSPACE_POSITION_END, count, visitor);
+}
+
+void keyspace__scan_range(const struct keyspace *ks, uint64_t position, uint64_t end,
+                          struct keyspace_visitor visitor) {
+    dcheck(position < end);
+    (void)scan_until(ks, position, end, SIZE_MAX, visitor);
 }
 
 /* A random entry of the subtable (with a TTL if `expiring`), or NULL. If the chosen entry has only field TTLs, returns

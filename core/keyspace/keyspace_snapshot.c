@@ -23,6 +23,7 @@ enum {
 void keyspace_snapshot_begin(struct keyspace *ks, const struct keyspace_snapshot *snapshot) {
     must(ks->snapshot == NULL);
     ks->snapshot = snapshot;
+    keyspace__update_has_readers(ks);
     ks->snapshot_bit ^= ENTRY_FLAG_SNAPSHOT;
 }
 
@@ -79,6 +80,7 @@ bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor
 
 void keyspace_snapshot_end(struct keyspace *ks) {
     ks->snapshot = NULL;
+    keyspace__update_has_readers(ks);
 }
 
 const struct keyspace_snapshot *keyspace_snapshot_find(const struct keyspace *ks) {

@@ -178,7 +178,7 @@ UNCOUNTED_MEMORY = [
      "the messages that a request causes"),
     (r"shards/[\w/]+/(cmd_\w+|acl_update|client_filter|definitions|migrate_dump)\.c",
      "the input of a command that waits for other shards or nodes"),
-    (r"core/handlers/generic/cmd_scan\.c|core/types/vectorset/cmd_vectorset_search\.c", "the state of a read that runs in slices"),
+    (r"core/handlers/generic/cmd_keys\.c|core/keyspace/keyspace_listing\.c|core/types/vectorset/cmd_vectorset_search\.c", "the state of a read that runs in slices"),
     (r"persist/aof/aof_writer\.c", "the AOF's buffer, as in Redis"),
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/storage/persistence/snapshot_pipe\.c", "snapshots have their own budget"),

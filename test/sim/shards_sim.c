@@ -20,6 +20,7 @@ enum {
     SHARDS_WALKS_ONE_IN = 12,
     SHARDS_SERIES_ONE_IN = 15,
     SHARDS_SEARCH_ONE_IN = 19,
+    SHARDS_LISTING_ONE_IN = 31,
     SHARDS_ADMIN_ONE_IN = 7,
     SHARDS_NOISE_ONE_IN = 4,
     SHARDS_REPLICA_ONE_IN = 5,
@@ -84,6 +85,10 @@ static bool add_workloads(struct harness *h) {
     }
     if (seeds_has_members(h->seed)) {
         harness_add_workload(h, &workload_members, 30);
+        return false;
+    }
+    if (h->seed % SHARDS_LISTING_ONE_IN == 6 && injected_bugs_current() == INJECTED_NOTHING) {
+        harness_add_workload(h, &workload_listing, 15);
         return false;
     }
     if (has_vectors(h->seed))

@@ -1,4 +1,4 @@
-/* cmd_scan.c: SCAN, BLESS SCAN, KEYS, RANDOMKEY, and the scan of RM.
+/* cmd_scan.c: SCAN, BLESS SCAN, and the scan of RM.
  *
  * Each shard scans its keys in ascending order of position (the upper bits of the key's hash), and an iteration visits
  * the shards in turn. Resizing a table does not change positions, so a key that exists throughout is returned exactly
@@ -7,23 +7,15 @@
  * A cursor is (position with its bits reversed) * shard count + shard. A scan stops only at positions whose low bits
  * are zero, so cursors are about as large as the number of buckets, and always below 2^30 * shard count.
  *
- * Expired keys are skipped. SCAN and RANDOMKEY delete them afterwards, because the scan callback must not modify the
- * table. For the same reason, RM alternates between scanning a few keys and deleting the matches.
- *
- * KEYS on a large database continues as an incremental task, interleaved with other commands. It then gives the same
- * guarantee as SCAN. */
+ * Expired keys are skipped. SCAN deletes them afterwards, because the scan callback must not modify the table. For the
+ * same reason, RM alternates between scanning a few keys and deleting the matches. */
 #include "core/handlers/generic/cmd_scan.h"
 
-#include "core/base/mem.h"
 #include "core/ds/glob.h"
 #include "core/exec/hidden_slots.h"
 #include "core/handlers/scan_args.h"
 
 enum {
-    SCAN_RANDOM_TRIES = 1000,
-    KEYS_STEP = 256,                      /* keys scanned per step */
-    KEYS_FIRST_STEPS = 4,                 /* steps run inline before deferring the rest */
-    STEP_PATTERN_BYTES = 256 * KEYS_STEP, /* see scan_step_keys */
     DELETE_STEP = 64, /* keys that RM scans at a time; their entries are still cached when it deletes them */
     BLESS_SCAN_COUNT = 1024, /* the default */
     BLESS_SCAN_STEP = 64,    /* keys scanned at a time */
@@ -42,8 +34,7 @@ struct scan {
     size_t skipped; /* keys that are not blessed */
     size_t visited; /* the part of COUNT that this shard has used */
     size_t found;
-    struct buf *expired;    /* collects expired key names, length-prefixed; may be NULL */
-    struct exec_part *part; /* records the keys that have a TTL; may be NULL */
+    struct buf *expired; /* collects expired key names, length-prefixed */
 };
 
 /* Appends a key name to a list, for use after the scan. */
@@ -67,11 +58,6 @@ static void scan_delete_expired(struct exec *x, struct buf *expired) {
     expired->len = 0;
 }
 
-/* How many keys a step should scan. A match may read the whole pattern, so a step with a long one scans fewer. */
-static size_t scan_step_keys(struct bytes pattern, size_t count_max) {
-    return CLAMP(STEP_PATTERN_BYTES / (pattern.len + 1), 1, count_max);
-}
-
 /* True if the entry passes MATCH and TYPE, and clients may see its slot. It may have expired. */
 static inline bool scan_matches(const struct scan *scan, const struct entry *e) {
     return (scan->pattern.ptr == NULL ||
@@ -93,13 +79,10 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
         return;
     struct bytes key = entry_key(e);
     if (entry_is_expired(e, exec_local_ms(scan->engine))) {
-        if (scan->expired != NULL)
-            scan_record_key(scan->expired, key);
+        scan_record_key(scan->expired, key);
         return;
     }
     resp_bulk(scan->out, key);
-    if (scan->part != NULL)
-        exec_part_record_key(scan->part, e, exec_local_ms(scan->engine));
     scan->found++;
 }
 
@@ -111,6 +94,20 @@ static uint64_t scan_reverse(uint64_t bits) {
 unsigned cmd_scan_first_shard(struct bytes cursor, unsigned shard_count) {
     uint64_t value;
     return scan_args_parse_cursor(cursor, &value) ? (unsigned)(value % shard_count) : 0;
+}
+
+bool cmd_scan_is_start(struct bytes cursor) {
+    uint64_t value;
+    return scan_args_parse_cursor(cursor, &value) && value == 0;
+}
+
+int64_t cmd_scan_count(bool is_bless_scan, int argc, const struct bytes *argv) {
+    int64_t count = is_bless_scan ? BLESS_SCAN_COUNT : SCAN_ARGS_DEFAULT_COUNT;
+    for (int i = 2; i + 1 < argc;
+         i += 2) /* each option has a value, as if NO-EVICT were that of the cursor */
+        if (bytes_is_word(argv[i], "count") && !num_parse_int(argv[i + 1], &count))
+            return 0;
+    return count;
 }
 
 static uint64_t scan_all(struct scan *scan, const struct keyspace *ks, uint64_t position, size_t count) {
@@ -235,7 +232,7 @@ static uint64_t scan_deleting(struct scan *scan, const struct keyspace *ks, uint
     struct deleting_scan *d = CONTAINER_OF(scan, struct deleting_scan, scan);
     bool has_time;
     do {
-        size_t step = scan_step_keys(scan->pattern, MIN_OF(count - scan->visited, DELETE_STEP));
+        size_t step = scan_args_step_keys(scan->pattern, MIN_OF(count - scan->visited, DELETE_STEP));
         position = keyspace_scan(ks, position, step, (struct keyspace_visitor){deleting_visit, d});
         for (size_t at = 0; at < d->matches.len;) {
             bool is_deleted = cmd_delete_named(d->x, scan_next_key(&d->matches, &at));
@@ -268,158 +265,4 @@ void cmd_scan_delete(struct exec *x, const struct cmd_scan_deleter *deleter) {
     buf_deinit(&d.matches);
     scan_begin_reply(x, &args);
     resp_int(x->out, (int64_t)d.scan.found);
-}
-
-/* ---- KEYS ---- */
-
-struct keys_task {
-    struct exec_task task;
-    int db;
-    uint64_t position;
-    size_t found;
-    struct buf pattern;
-    struct buf keys; /* matches so far, RESP-encoded */
-};
-
-static bool keys_step(struct engine *engine, struct exec_task *task, struct resp_out *out,
-                      struct budget *budget) {
-    struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
-    struct keyspace *ks = engine_find_db(engine, keys->db);
-    struct resp_out keys_out = resp_piece(out, &keys->keys);
-    struct scan scan = {.engine = engine,
-                        .out = &keys_out,
-                        .pattern = scan_args_pattern(buf_bytes(&keys->pattern)),
-                        .budget = BUDGET_UNLIMITED, /* a match cannot pause */
-                        .part = &task->part,
-                        .found = keys->found};
-    size_t count = scan_step_keys(buf_bytes(&keys->pattern), KEYS_STEP);
-    while (ks != NULL && keys->position < KEYSPACE_POSITION_END) {
-        keys->position =
-            keyspace_scan(ks, keys->position, count, (struct keyspace_visitor){scan_visit, &scan});
-        keys->found = scan.found;
-        if (resp_is_dropped(&keys_out))
-            break;
-        if (keys->position < KEYSPACE_POSITION_END && !budget_spend(budget, BUDGET_ALLOWANCE))
-            return false;
-    }
-    resp_array(out, keys->found);
-    resp_put_piece(out, &keys_out);
-    return true;
-}
-
-static void keys_free(struct exec_task *task) {
-    struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
-    buf_deinit(&keys->pattern);
-    buf_deinit(&keys->keys);
-    DYNARRAY_DEINIT(&task->part.expiring);
-    mem_free(keys);
-}
-
-/* KEYS pattern */
-void cmd_keys(struct exec *x) {
-    if (!scan_args_check_pattern(x, x->argv[1]))
-        return;
-    struct keys_task *keys = mem_zalloc_uncounted(sizeof *keys);
-    keys->task = (struct exec_task){.step = keys_step, .free = keys_free};
-    keys->db = x->db;
-    buf_init(&keys->pattern);
-    buf_init(&keys->keys);
-    buf_put_bytes(&keys->pattern, x->argv[1]);
-    exec_run_task(x, &keys->task, KEYS_FIRST_STEPS);
-}
-
-/* ---- RANDOMKEY ---- */
-
-/* Replies with the key of `e`, or null if `e` is NULL. With several shards (`is_part`), each replies [key count, key],
- * so that the coordinator can weight its choice and all keys are equally likely. */
-static void reply_random(const struct engine *engine, int db, bool is_part, const struct entry *e,
-                         struct resp_out *out) {
-    if (is_part) {
-        resp_array(out, 2);
-        resp_int(out, e == NULL ? 0 : (int64_t)hidden_slots_visible_keys(engine, db));
-    }
-    if (e == NULL)
-        resp_null(out);
-    else
-        resp_bulk(out, entry_key(e));
-}
-
-static bool is_visible(const struct engine *engine, const struct entry *e) {
-    return !entry_is_expired(e, exec_local_ms(engine)) && !hidden_slots_has_entry(engine, e);
-}
-
-/* If nearly all keys are expired or hidden, random sampling does not find the others. This task then takes the first
- * visible key after a random position. It scans from that position to the end of the table, and then from the beginning
- * to that position. */
-struct random_task {
-    struct exec_task task;
-    int db;
-    bool is_part;
-    uint64_t position, end; /* what is left of the range being scanned */
-    uint64_t start;         /* the end of the second range; 0 once its scan has begun */
-};
-
-struct random_visit {
-    const struct engine *engine;
-    const struct entry *found;
-};
-
-static void random_visit(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
-    struct random_visit *visit = ctx;
-    if (visit->found == NULL && is_visible(visit->engine, e))
-        visit->found = e;
-}
-
-static bool random_step(struct engine *engine, struct exec_task *task, struct resp_out *out,
-                        struct budget *budget) {
-    struct random_task *t = CONTAINER_OF(task, struct random_task, task);
-    struct keyspace *ks = engine_find_db(engine, t->db);
-    struct random_visit visit = {engine, NULL};
-    while (ks != NULL && t->position < t->end) {
-        t->position =
-            keyspace_scan(ks, t->position, KEYS_STEP, (struct keyspace_visitor){random_visit, &visit});
-        if (visit.found != NULL)
-            break;
-        if (t->position >= t->end) {
-            t->position = 0;
-            t->end = t->start;
-            t->start = 0;
-        }
-        if (t->position < t->end && !budget_spend(budget, BUDGET_ALLOWANCE))
-            return false;
-    }
-    reply_random(engine, t->db, t->is_part, visit.found, out);
-    return true;
-}
-
-static void random_free(struct exec_task *task) {
-    mem_free(CONTAINER_OF(task, struct random_task, task));
-}
-
-/* RANDOMKEY */
-void cmd_randomkey(struct exec *x) {
-    struct keyspace *ks = engine_find_db(x->engine, x->db);
-    struct buf expired = {0};
-    for (int i = 0; i < SCAN_RANDOM_TRIES; i++) {
-        struct entry *e = ks == NULL ? NULL : keyspace_random(ks, &x->engine->rng);
-        if (e == NULL || is_visible(x->engine, e)) {
-            buf_deinit(&expired);
-            reply_random(x->engine, x->db, x->part != NULL, e, x->out);
-            return;
-        }
-        if (!hidden_slots_has_entry(x->engine, e)) {
-            scan_record_key(&expired, entry_key(e));
-            scan_delete_expired(x, &expired);
-        }
-    }
-    buf_deinit(&expired);
-    uint64_t start = rng_below(&x->engine->rng, KEYSPACE_POSITION_END);
-    struct random_task *t = mem_alloc_uncounted(sizeof *t);
-    *t = (struct random_task){.task = {.step = random_step, .free = random_free},
-                              .db = x->db,
-                              .is_part = x->part != NULL,
-                              .position = start,
-                              .end = KEYSPACE_POSITION_END,
-                              .start = start};
-    exec_run_task(x, &t->task, KEYS_FIRST_STEPS);
 }

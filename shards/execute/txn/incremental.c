@@ -2,7 +2,8 @@
  *
  * The command's execution time is the sum of its slices. There are two kinds of command.
  *
- * A command such as KEYS scans the keyspace while other commands change it. It locks nothing (TASK_CLASS_QUERY).
+ * A command such as KEYS lists the keys of one moment while other commands change them (keyspace_listing.h). It locks
+ * nothing (TASK_CLASS_QUERY).
  *
  * A command such as VADD or VSIM keeps its key locked from its handler to its last slice. Later requests for the key
  * wait, as for a lent key. A read that can resume *gives way* to them after each slice, by moving to the end of the

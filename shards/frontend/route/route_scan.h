@@ -1,4 +1,4 @@
-/* route_scan.h: runs one SCAN or RM on as many shards as its COUNT needs, one after the other. */
+/* route_scan.h: runs one SCAN or RM on as many shards as its COUNT needs. */
 #pragma once
 
 #include "shards/runtime/request.h"

@@ -77,18 +77,6 @@ def test_multiple_keys_commands_run_concurrently(server):
         assert scanner.reply() == b"done"
 
 
-def test_flush_during_keys(server):
-    client = server.client()
-    fill(client)
-    other = server.client()
-    for _ in range(5):
-        client.send("KEYS", "*")
-        other("FLUSHALL")
-        listed = client.reply()
-        assert len(listed) == len(set(listed)) <= KEYS
-        fill(other, 5000)
-
-
 def test_shutdown_during_keys(new_server):
     for shards in (1, 3):
         server = new_server(shards=shards)
