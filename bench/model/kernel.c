@@ -223,6 +223,24 @@ static void update_clock(struct kernel_io *k, int64_t now) {
     k->base.wall_ms = WALL_START_MS + now / (1000 * US);
 }
 
+/* A watched sleep makes two more system calls. */
+static void kernel_sleep(struct kernel_io *k, int64_t timeout_ns) {
+    struct io_sleep_watcher *watcher = k->base.watcher;
+    struct core *core = k->core;
+    if (watcher != NULL) {
+        watcher->on_sleep(watcher);
+        machine_spend(core, SPENT_KERNEL, 2 * COST_ENTER);
+        machine_sync(core, 0);
+    }
+    if (next_event(k) > core->now) {
+        machine_sleep(core, MIN_OF(next_event(k), timeout_ns < 0 ? NEVER : core->now + timeout_ns * NS));
+        machine_spend(core, SPENT_KERNEL, COST_WOKEN);
+        machine_sync(core, 0);
+    }
+    if (watcher != NULL)
+        watcher->on_wake(watcher);
+}
+
 static unsigned kernel_poll(struct io *io, int64_t timeout_ns) {
     struct kernel_io *k = kernel_of(io);
     struct core *core = k->core;
@@ -235,9 +253,7 @@ static unsigned kernel_poll(struct io *io, int64_t timeout_ns) {
         submit_sends(k);
         machine_sync(core, 0);
         if (timeout_ns != 0 && next_event(k) > core->now) {
-            machine_sleep(core, MIN_OF(next_event(k), timeout_ns < 0 ? NEVER : core->now + timeout_ns * NS));
-            machine_spend(core, SPENT_KERNEL, COST_WOKEN);
-            machine_sync(core, 0);
+            kernel_sleep(k, timeout_ns);
         }
         k->is_woken = false;
         reap(k);
@@ -261,6 +277,10 @@ static void kernel_wake(struct io *io) {
         return;
     machine_spend(waker, SPENT_KERNEL, is_first ? COST_WAKE : COST_WAKE_AWAKE);
     machine_wake(k->core, waker->now);
+}
+
+static bool kernel_has_input(const struct io *io) {
+    return machine.running == NULL || kernel_of(io)->next_arrival <= machine.running->now;
 }
 
 static int64_t kernel_fresh_ns(const struct io *io) {
@@ -367,6 +387,7 @@ static const struct io_ops kernel_ops = {
     .poll = kernel_poll,
     .dispatch = kernel_dispatch,
     .wake = kernel_wake,
+    .has_input = kernel_has_input,
     .fresh_ns = kernel_fresh_ns,
     .fresh_wall_us = kernel_fresh_wall_us,
     .listener_start = kernel_listener_start,

@@ -24,6 +24,7 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -48,6 +49,8 @@ void io__init(struct io *io, const struct io_ops *ops) {
     io->direct = NULL;
     io->iteration = 1;
     io->syscalls = 0;
+    io->watcher = NULL;
+    io->has_new_receiver = false;
     io->now_ns = io->wall_ms = 0;
 }
 
@@ -150,6 +153,7 @@ static inline int64_t begin_poll(struct io *io, int64_t timeout_ns) {
     if (reap_others(io))
         timeout_ns = 0;
     atomic_store_explicit(&io->is_polling, true, memory_order_relaxed);
+    io->has_new_receiver = false;
     return io->direct ? io_direct_begin_poll(io->direct, timeout_ns) : timeout_ns;
 }
 
@@ -157,6 +161,7 @@ static inline int64_t begin_poll(struct io *io, int64_t timeout_ns) {
  * callers of io_wake have written visible to this thread. */
 static unsigned end_poll(struct io *io) {
     atomic_store_explicit(&io->is_polling, false, memory_order_relaxed);
+    io->watcher = NULL;
     if (atomic_load_explicit(&io->is_wake_pending, memory_order_relaxed))
         (void)atomic_exchange(&io->is_wake_pending, false);
     unsigned events = reap_others(io);
@@ -199,6 +204,28 @@ void io_dispatch(struct io *io) {
 void io_wake(struct io *io) {
     if (!atomic_exchange(&io->is_wake_pending, true))
         io->ops->wake(io);
+}
+
+bool io_has_input(const struct io *io) {
+    return io->ops->has_input(io);
+}
+
+bool io_has_new_receiver(const struct io *io) {
+    return io->has_new_receiver;
+}
+
+void io_watch_sleep(struct io *io, struct io_sleep_watcher *watcher) {
+    io->watcher = watcher;
+}
+
+void io__sleep_watched(struct io *io, struct pollfd *fds, unsigned count, int64_t timeout_ns) {
+    struct timespec timeout = {.tv_sec = timeout_ns / NS_PER_S, .tv_nsec = timeout_ns % NS_PER_S};
+    io->watcher->on_sleep(io->watcher);
+    if (!atomic_load(&io->is_wake_pending)) {
+        io->syscalls++;
+        (void)ppoll(fds, count, timeout_ns < 0 ? NULL : &timeout, NULL);
+    }
+    io->watcher->on_wake(io->watcher);
 }
 
 /* ---- listeners, streams, files ---- */

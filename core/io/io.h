@@ -119,6 +119,28 @@ void io_dispatch(struct io *io);
 /* Makes a sleeping io_poll of this io return soon. Any thread. Calls between two polls may be merged into one. */
 void io_wake(struct io *io);
 
+/* ---- input that other threads can see ---- */
+
+/* True if the kernel has something for the next io_poll, such as input, a disconnect or a new connection. Any thread.
+ * The answer says nothing of a stream that is paused or for which io_has_new_receiver is true, nor of what a poll has
+ * received or is receiving. */
+bool io_has_input(const struct io *io);
+
+/* True if a stream has begun to receive, or begun again, since the last poll. */
+bool io_has_new_receiver(const struct io *io);
+
+/* The two functions are called on the owner's thread, inside a poll that has no event so far. Between them, the poll
+ * sleeps and receives nothing, so io_has_input shows all input that no earlier poll has received. */
+struct io_sleep_watcher {
+    void (*on_sleep)(struct io_sleep_watcher *watcher);
+    void (*on_wake)(struct io_sleep_watcher *watcher);
+};
+
+/* Borrows the watcher for the next poll. If that is io_poll and sleeps, it makes up to two more system calls. */
+void io_watch_sleep(struct io *io, struct io_sleep_watcher *watcher);
+
+/* ---- clocks ---- */
+
 /* io_now_ns and io_wall_ms return the clocks cached by the last io_poll; io_fresh_ns reads the monotonic clock.
  * Any thread, but the cached clocks stand still while the io's own thread sleeps. */
 int64_t io_now_ns(const struct io *io);

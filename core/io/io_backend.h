@@ -18,6 +18,7 @@ struct io_sender {
 };
 
 struct iovec;
+struct pollfd;
 
 /* How a backend sends for a sender. `write` gets the bytes as they go on the wire, after any encryption. Only `open`
  * runs on the io's thread. */
@@ -43,6 +44,7 @@ struct io_ops {
     void (*dispatch)(struct io *io);
     void (*trim)(struct io *io); /* may be NULL */
     void (*wake)(struct io *io);
+    bool (*has_input)(const struct io *io);
     int64_t (*fresh_ns)(const struct io *io);
     int64_t (*fresh_wall_us)(const struct io *io);
     enum err (*listener_start)(struct io *io, struct io_listener *listener);
@@ -68,6 +70,8 @@ struct io {
     struct io_direct *direct; /* NULL until the first direct operation, and without a pool */
     uint64_t iteration;       /* starts at 1; incremented by each poll */
     uint64_t syscalls;
+    struct io_sleep_watcher *watcher; /* of the next or the running poll; may be NULL */
+    bool has_new_receiver;            /* see io_has_new_receiver */
     _Atomic int64_t now_ns;           /* monotonic clock of the last poll */
     _Atomic int64_t wall_ms;          /* wall clock of the last poll */
     _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
@@ -118,6 +122,9 @@ enum err io_epoll__open(const struct io_options *options, struct io **io_out);
 
 /* Initializes the common fields. */
 void io__init(struct io *io, const struct io_ops *ops);
+
+/* Sleeps until one of `fds` has an event or the timeout (<0: none), and tells io->watcher. */
+void io__sleep_watched(struct io *io, struct pollfd *fds, unsigned count, int64_t timeout_ns);
 
 /* The fresh_wall_us of the backends that use the kernel. */
 int64_t io__real_wall_us(const struct io *io);

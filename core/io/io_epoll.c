@@ -22,6 +22,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <poll.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
@@ -82,6 +83,7 @@ static bool watch(struct epoll *e, struct io_stream *stream) {
     if (control(e, op, stream->fd, events, stream, TAG_STREAM) < 0)
         return false;
     stream->flags = (stream->flags & ~have) | wanted; /* I2 */
+    e->base.has_new_receiver |= (wanted & ~have & IO_STREAM_WATCH_IN) != 0;
     return true;
 }
 
@@ -288,6 +290,10 @@ static unsigned epoll_poll(struct io *io, int64_t timeout_ns) {
     retry_accepts(e, &timeout_ns);
     if (io_reaped__waiting(&e->reaped) > 0)
         timeout_ns = 0;
+    if (io->watcher != NULL && timeout_ns != 0) {
+        io__sleep_watched(io, &(struct pollfd){.fd = e->epoll_fd, .events = POLLIN}, 1, timeout_ns);
+        timeout_ns = 0;
+    }
     io->syscalls++;
     int count = epoll_wait(e->epoll_fd, e->events, EVENTS_PER_POLL, timeout_to_ms(timeout_ns));
     must(count >= 0 || errno == EINTR);
@@ -313,6 +319,11 @@ static void epoll_wake(struct io *io) {
     const uint64_t one = 1;
     ssize_t n = write(epoll_of(io)->wake_fd, &one, sizeof one);
     (void)n; /* can fail only after 2^64 - 2 wakes */
+}
+
+static bool epoll_has_input(const struct io *io) {
+    const struct epoll *e = CONTAINER_OF(io, struct epoll, base);
+    return poll(&(struct pollfd){.fd = e->epoll_fd, .events = POLLIN}, 1, 0) != 0;
 }
 
 static int64_t epoll_fresh_ns(const struct io *io) {
@@ -383,6 +394,7 @@ static const struct io_ops epoll_ops = {
     .dispatch = epoll_dispatch,
     .trim = epoll_trim,
     .wake = epoll_wake,
+    .has_input = epoll_has_input,
     .fresh_ns = epoll_fresh_ns,
     .fresh_wall_us = io__real_wall_us,
     .listener_start = epoll_listener_start,

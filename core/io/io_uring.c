@@ -37,9 +37,13 @@ static void arm_wake(struct uring *u) {
 }
 
 static void uring_wake(struct io *io) {
-    const uint64_t one = 1;
-    ssize_t n = write(uring_of(io)->wake_fd, &one, sizeof one);
-    (void)n; /* can fail only after 2^64 - 2 wakes */
+    const struct uring *u = uring_of(io);
+    /* This can fail only after 2^64 - 2 wakes. */
+    (void)eventfd_write(atomic_load(&u->is_at_doorbell) ? u->doorbell_fd : u->wake_fd, 1);
+}
+
+static bool uring_has_input(const struct io *io) {
+    return io_uring_doorbell__has_input(CONTAINER_OF(io, struct uring, base));
 }
 
 /* ---- event loop ---- */
@@ -68,7 +72,10 @@ static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned coun
     bool has_sends = u->sends != 0;
     while (u->sends != 0) /* I2 */
         io_uring_ring__await(u);
-    if (may_sleep && !has_reaped(u) && u->scanned - *u->ring->cq.khead < count)
+    may_sleep = may_sleep && !has_reaped(u) && u->scanned - *u->ring->cq.khead < count;
+    if (may_sleep && UNLIKELY(io->watcher != NULL) && count == 1)
+        io_uring_doorbell__wait(u, timeout_ns);
+    else if (may_sleep)
         io_uring_ring__enter(u, count, timeout_ns);
     else if (!has_sends && io_uring_ring__is_due(u))
         io_uring_ring__enter(u, 0, 0);
@@ -193,6 +200,8 @@ static void uring_free(struct uring *u) {
     io_uring_ring__deinit(u);
     if (u->wake_fd >= 0)
         close(u->wake_fd);
+    if (u->doorbell_fd >= 0)
+        close(u->doorbell_fd);
     mem_free(u);
 }
 
@@ -216,6 +225,7 @@ static const struct io_ops uring_ops = {
     .dispatch = uring_dispatch,
     .trim = uring_trim,
     .wake = uring_wake,
+    .has_input = uring_has_input,
     .fresh_ns = uring_fresh_ns,
     .fresh_wall_us = io__real_wall_us,
     .listener_start = uring_listener_start,
@@ -235,7 +245,7 @@ enum err io_uring__open(const struct io_options *options, struct io **io_out) {
     io__init(&u->base, &uring_ops);
     link_init_head(&u->closed);
     link_init_head(&u->listeners);
-    u->wake_fd = -1;
+    u->wake_fd = u->doorbell_fd = -1;
     enum err e = io_uring_ring__init(u, options);
     if (e != ERR_OK) {
         mem_free(u);
@@ -247,7 +257,7 @@ enum err io_uring__open(const struct io_options *options, struct io **io_out) {
         e = io_uring_recv__init(u, options, bytes_max - u->arena_bytes);
     if (e == ERR_OK) {
         u->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-        if (u->wake_fd < 0) {
+        if (u->wake_fd < 0 || !io_uring_doorbell__init(u)) {
             io__set_why(options, "no descriptor left for an eventfd");
             e = ERR_LIMIT;
         }

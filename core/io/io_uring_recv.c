@@ -176,6 +176,7 @@ void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
     if (stream->flags & skip_flags)
         return;
     stream->flags |= IO_STREAM_RECV_ARMED; /* I3 */
+    u->base.has_new_receiver = true;
     if (stream->recv_bytes != 0 || (stream->flags & IO_STREAM_HAS_BACKLOG)) {
         stream->flags |= IO_STREAM_RECV_BOUNDED;
         io_uring_ring__poll(u, stream->fd, POLLIN,

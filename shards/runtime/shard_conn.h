@@ -57,6 +57,7 @@ struct shard_conn {
     struct multi *multi;                 /* queued commands and watched keys (txn/multi.h) */
     struct subscriptions *subscriptions; /* channels, patterns and tracking prefixes (pubsub/topics.h) */
     struct tracking_client *tracking;    /* the options of CLIENT TRACKING (pubsub/tracking.h) */
+    struct intake_conn *intake;          /* a debt, or a wait for other shards (waiting/intake.h) */
     struct repl_link *repl_link;         /* set by REPLCONF, SYNC and PSYNC (replication/replication.h) */
     /* The connection's use of the budget (waiting/cold_budget.h). Any shard may set it, once. */
     _Atomic(struct cold_client *) cold_client;

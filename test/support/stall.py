@@ -49,6 +49,12 @@ def wait_until_idle(server):
     wait_until(is_idle)
 
 
+def spare_publishers(server, client):
+    """After this, PUBLISH or a push waits for a stalled shard only if that has input. Call it when all clients are connected."""
+    client("PUBLISH", "nobody", "")
+    wait_until_idle(server)
+
+
 def settle(*clients):
     """Returns once the shards of these idle clients have read all earlier input and processed their inboxes."""
     for client in clients * 3:

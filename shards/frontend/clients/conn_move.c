@@ -36,6 +36,7 @@
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
+#include "shards/request/waiting/intake.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -128,6 +129,7 @@ static bool try_hold(const struct shard *shard, struct conn *conn) {
         return false;
     conn->is_blocked = true;
     conn->is_waiting_for_turn = false;
+    intake_forget(conn);
     conn_suspend(conn, SUSPEND_LEAVING); /* a reply does not resume a connection that is on a list */
     return true;
 }

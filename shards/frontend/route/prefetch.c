@@ -9,6 +9,7 @@
 #include "core/command/command_names.h"
 #include "core/exec/exec.h"
 #include "core/resp/resp_lookahead.h"
+#include "shards/frontend/route/audience.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -74,10 +75,11 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
                      command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)) &&
                      !command_has(c, TRAIT_FOLLOWS_LINKS | TRAIT_WAITS_UNORDERED),
         .needs =
-            (uint8_t)((command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
-                      (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0) |
-                      (command_has(c, TRAIT_IGNORES_VALUES) && p->argc <= 3 ? 0 : PREFETCH_NEEDS_VALUES) |
-                      (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0)),
+            (uint16_t)(audience_kinds_of(c) |
+                       (command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
+                       (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0) |
+                       (command_has(c, TRAIT_IGNORES_VALUES) && p->argc <= 3 ? 0 : PREFETCH_NEEDS_VALUES) |
+                       (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0)),
     };
     return kind;
 }
@@ -164,13 +166,15 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     const struct conn_request *local_end =
         shard_conn_of(conn)->route.iteration == shard->iteration ? window->requests : end;
     bool has_slots = shard->slots != NULL || shard->server->shard_count > 1;
-    uint8_t needs = 0;
+    unsigned needs = 0;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
     for (struct conn_request *p = window->requests; p != end; p++) {
         const struct prefetch_kind *kind = prefetch_resolve(shard, p);
-        if (kind == NULL)
+        if (kind == NULL) {
+            needs |= audience_kinds_of(p->command);
             continue;
+        }
         needs |= kind->needs;
         p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
         p->owner = 0;
@@ -199,5 +203,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         prefetch_restrict_for_port(shard, window);
     if (UNLIKELY(window->may_be_large))
         prefetch_restrict_for_sizes(shard, window);
+    shard->prefetch->must_wait =
+        audience_matters(shard, needs) ? audience_check_window(shard, conn, needs) : NULL;
     shard->ticks = cycles_now();
 }

@@ -26,13 +26,14 @@ struct prefetch_kind {
     int argc; /* 0, which matches no request, if `name` does not cover the whole name */
     uint8_t name_len;
     bool is_simple; /* see struct conn_request */
-    uint8_t needs;  /* enum prefetch_need */
     bool is_write;
+    uint16_t needs; /* enum prefetch_need and enum audience_kind */
 };
 
 /* One per shard; zero-initialize it. */
 struct prefetch {
     struct prefetch_kind kinds[1 << PREFETCH_KIND_BITS]; /* a direct-mapped cache */
+    const struct conn_request *must_wait; /* the result of audience_check_window for the current window */
     int db;
     struct keyspace_plan plan; /* keys of `db` that were found by lookahead and are not prefetched yet */
 };

@@ -43,6 +43,7 @@
 #include "shards/execute/txn/multi.h"
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
+#include "shards/frontend/route/audience.h"
 #include "shards/frontend/route/route_inspect.h"
 #include "shards/frontend/route/route_scan.h"
 #include "shards/frontend/route/route_write_steps.h"
@@ -104,11 +105,6 @@ static inline bool route_extend_held(struct shard *shard, struct conn *conn, uin
            shard->scratch.refs == NULL &&
            pending_replies_extend(shard->pending_replies, shard->index, lsn, conn,
                                   buf_bytes(&shard->scratch));
-}
-
-/* True for the SUBSCRIBE family. It replies with push messages, which CLIENT REPLY does not suppress. */
-static bool route_is_push(const struct command *command) {
-    return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
 }
 
 /* The result of a request that has run on its connection's shard. */
@@ -479,6 +475,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_NODE: route_node(shard, conn, r); break;
     case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
+    audience_note_routed(shard, conn, r);
     if (route_sets_wait_position(r))
         conn->wait_position = conn->order.next;
     else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_WAIT) && !request_may_write(r)))
@@ -613,6 +610,8 @@ static bool route_postpones(struct shard *shard, struct conn *conn, const struct
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
     if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
+        return false;
+    if (audience_postpone(shard, conn, parsed))
         return false;
     if (UNLIKELY(memory_limits_is_any_set(shard)) && parsed->command &&
         admission_postpones_for_memory(shard, conn, parsed->command))

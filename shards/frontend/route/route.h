@@ -53,3 +53,8 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed);
 /* Like route_replicated, but never waits. For the commands of a shard stream: MULTI, EXEC, Pub/Sub messages and
  * commands with keys. */
 void route_streamed(struct conn *conn, const struct conn_request *parsed);
+
+/* True for the SUBSCRIBE family. It replies with push messages, which CLIENT REPLY does not suppress. */
+static inline bool route_is_push(const struct command *command) {
+    return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
+}

@@ -32,6 +32,7 @@ enum suspend_reason {
     SUSPEND_SCRIPT,       /* a script runs and is not busy yet (script_wait.h) */
     SUSPEND_WRITER_HOLD,  /* the indexing of its earlier writes is behind (writer_hold.h) */
     SUSPEND_COLD_REPLIES, /* the client must read its earlier replies (cold_budget.h) */
+    SUSPEND_INTAKE,       /* other shards have earlier input to take in (intake_wait.h) */
     SUSPEND_REASON_COUNT,
 };
 

@@ -8,7 +8,7 @@
  *      wait for their turn (turn.h).
  *   3. Dispatch the completions: parse commands, and run them or add them to the outbox.
  *   4. Push the outbox, visit or wake the destinations (baton.h), and process the replies that are already back.
- *      Continue the scripts that have got a key from another shard (txn_borrow.h).
+ *      Continue the scripts that have got a key from another shard (txn_borrow.h). This ends a pass of intake.h.
  *   5. Run cron and incremental tasks, within a budget.
  *   6. Flush the AOF and send the replies.
  *
@@ -58,6 +58,7 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"
+#include "shards/request/waiting/intake_wait.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -155,7 +156,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     if (shard->aof)
         at_ns = MIN_OF(aof_next_ns(shard), at_ns);
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_FAILOVER) ||
-        conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard))
+        conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard) ||
+        intake_wait_is_running(shard) || intake_has_debts(shard))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
     at_ns = MIN_OF(replication_next_ns(shard), at_ns);
     return MIN_OF(at_ns - now_ns, EVENT_LOOP_SLEEP_NS_MAX);
@@ -178,7 +180,9 @@ static void event_loop_plan_coalescing(struct shard *shard) {
 
 /* Step 1. If nothing is due, releases the baton and sleeps. */
 static void event_loop_poll(struct shard *shard, bool may_sleep) {
-    bool is_busy = !may_sleep || event_loop_is_busy(shard);
+    bool is_busy = !may_sleep || event_loop_is_busy(shard) ||
+                   (intake_wait_is_running(shard) && !intake_wait_prepare_sleep(shard));
+    intake_begin_pass(shard);
     if (!is_busy && event_loop_await_replies(shard))
         return;
     if (is_busy || !link_is_empty(&shard->host.with_output)) {
@@ -233,6 +237,8 @@ static void event_loop_resume_conns(struct shard *shard) {
 
 /* Step 2: processes the inbox, and continues the work that waited for this thread. */
 static void event_loop_run_inbox(struct shard *shard) {
+    if (intake_wait_is_running(shard))
+        intake_wait_run(shard);
     int64_t received_ns = effect_log_is_on(shard) ? io_fresh_ns(shard->io) : 0;
     uint64_t number = effect_log_is_on(shard) ? stamp_clock_read(&shard->server->stamp_clock) : 0;
     shard_run_inbox(shard);
@@ -355,6 +361,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     event_loop_exchange(shard);
     if (UNLIKELY(txn_borrow_is_due(shard->borrowers)))
         event_loop_run_borrowers(shard);
+    intake_end_pass(shard);
     event_loop_run_background(shard);
     event_loop_flush(shard);
     shard->engine.counters[COUNTER_iteration_ticks] += cycles_now() - begun;

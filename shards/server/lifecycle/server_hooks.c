@@ -28,6 +28,7 @@
 #include "shards/request/stats/monitor.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"
+#include "shards/request/waiting/intake.h"
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/server.h"
 #include "shards/search/definitions/definitions.h"
@@ -131,6 +132,7 @@ static void server_conn_closing(struct conn *conn) {
     if (conn->activity.has_sent_shutdown && atomic_load(&shard->server->is_stopping))
         io_stream_keep_socket(&conn->stream); /* I4 of shutdown.c */
     blocking_conn_closing(conn);
+    intake_forget(conn);
     server_conn_stop_pushes(conn);
     client_eviction_remove(conn);
 }

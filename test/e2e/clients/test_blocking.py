@@ -538,7 +538,7 @@ def test_a_consumer_group_does_not_wait_for_the_blocked_readers_of_another(new_s
     reader.pipeline(*(f"XGROUP CREATE {key} {group} $ MKSTREAM" for key in (a, b) for group in ("idle", "busy")))
     waiter.send(*f"XREADGROUP GROUP idle c BLOCK 0 STREAMS {a} {b} > >".split())
     wait_for_blocked(server, 1)
-    stall.wait_until_idle(server)
+    stall.spare_publishers(server, reader)
     with stall.stalled(server, 1):
         _, entries = reader.pipeline(f"XADD {a} 1 f v", f"XREADGROUP GROUP busy c BLOCK 0 STREAMS {a} >")
     assert entries == waiter.reply() == [[a.encode(), [[b"1-0", [b"f", b"v"]]]]]

@@ -279,7 +279,9 @@ static unsigned loop_poll(struct io *io, int64_t timeout_ns) {
     int64_t until_ns = timeout_ns < 0 ? MACHINE_NEVER : simulation_now_ns() + timeout_ns;
     for (;;) {
         simulation.current->io = io;
+        io_sim_begin_sleep(io);
         thread_wait(until_ns);
+        io_sim_end_sleep(io);
         bool is_over = *is_woken || simulation_now_ns() >= until_ns;
         unsigned events = scheduler.sim_ops->poll(io, 0);
         *is_woken = false;

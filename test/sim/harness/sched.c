@@ -165,8 +165,11 @@ void yield_sleep(void) {
         io_sim_advance(sched_active->sim, SCHED_ALONE_NS);
         return;
     }
+    const struct io *io = sched_running->io;
+    io_sim_begin_sleep(io);
     sched_running->is_asleep = true;
     coro_yield();
+    io_sim_end_sleep(io);
 }
 
 uint64_t yield_random(void) {

@@ -378,6 +378,27 @@ static void sim_wake(struct io *io) {
     sim_io_of(io)->is_awake = true;
 }
 
+static bool sim_has_input(const struct io *io) {
+    const struct sim_io *s = sim_io_of(io);
+    LINK_FOR_EACH (const struct io_stream, stream, &s->streams, link)
+        if (wants_bytes(stream) && io_sim_net__readable_at(end_of(s, stream)) <= s->sim->now_ns)
+            return true;
+    LINK_FOR_EACH (const struct sim_listener, l, &s->listeners, link)
+        if (listener_due(l) <= s->sim->now_ns)
+            return true;
+    return false;
+}
+
+void io_sim_begin_sleep(const struct io *io) {
+    if (io->watcher != NULL && io_reaped__waiting(&sim_io_of(io)->reaped) == 0)
+        io->watcher->on_sleep(io->watcher);
+}
+
+void io_sim_end_sleep(const struct io *io) {
+    if (io->watcher != NULL)
+        io->watcher->on_wake(io->watcher);
+}
+
 /* Each reading advances the clock by a nanosecond, so that two readings differ, as on a real machine. The order of the
  * replication stream depends on that. */
 static int64_t sim_fresh_ns(const struct io *io) {
@@ -425,6 +446,7 @@ static enum err sim_stream_start(struct io *io, struct io_stream *stream) {
         return ERR_INVALID;
     link_push_back(&s->streams, &stream->link); /* I1 */
     io_sim_net__watch(end_of(s, stream), &s->is_due_known);
+    io->has_new_receiver = true;
     return ERR_OK;
 }
 
@@ -559,6 +581,7 @@ static const struct io_ops sim_ops = {
     .poll = sim_poll,
     .dispatch = sim_dispatch,
     .wake = sim_wake,
+    .has_input = sim_has_input,
     .fresh_ns = sim_fresh_ns,
     .fresh_wall_us = sim_fresh_wall_us,
     .listener_start = sim_listener_start,

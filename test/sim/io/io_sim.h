@@ -61,6 +61,10 @@ struct io *io_sim_step(struct io_sim *sim);
 /* For a driver with its own scheduler: the earliest time at which a poll of the io sends or finds an event. */
 int64_t io_sim_due_ns(struct io *io);
 
+/* A poll of the simulator never sleeps, so a driver calls these around its own sleep. They tell the io's watcher. */
+void io_sim_begin_sleep(const struct io *io);
+void io_sim_end_sleep(const struct io *io);
+
 /* Simulates a process crash: frees the io, its streams and its file operations without calling handlers. Connections
  * are reset or, if `silent` is set (power loss), stop responding.
  *

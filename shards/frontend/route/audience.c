@@ -1,0 +1,133 @@
+/* audience.c: the kinds of commands, and the part of a window that has not waited yet. */
+#include "shards/frontend/route/audience.h"
+
+#include "core/command/command_id.h"
+#include "core/config/sections/monitoring.h"
+#include "shards/execute/txn/multi.h"
+#include "shards/frontend/route/prefetch.h"
+#include "shards/frontend/route/route.h"
+#include "shards/request/inflight/multi_batch.h"
+#include "shards/request/waiting/intake_wait.h"
+
+/* A single shard reads all input in the order of its arrival, so no kind matters there. */
+static void audience_enable(const struct shard *shard, unsigned kinds) {
+    atomic_uint *enabled = &shard->server->audience->kinds;
+    if (shard->server->shard_count > 1 &&
+        (atomic_load_explicit(enabled, memory_order_relaxed) & kinds) != kinds)
+        atomic_fetch_or(enabled, kinds);
+}
+
+void audience_configure(const struct shard *shard) {
+    const unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT | CONFIG_NOTIFY_SUBKEY_CHANNELS;
+    const unsigned background = CONFIG_NOTIFY_EXPIRED | CONFIG_NOTIFY_EVICTED;
+    unsigned events = config_monitoring(shard->engine.config)->notify_keyspace_events;
+    audience_enable(shard, AUDIENCE_ALWAYS | AUDIENCE_ANNOUNCES | AUDIENCE_EXEC);
+    if ((events & channels) && (events & ~channels & ~background))
+        audience_enable(shard, AUDIENCE_EVENTS);
+    else
+        atomic_fetch_and(&shard->server->audience->kinds, ~(unsigned)AUDIENCE_EVENTS);
+}
+
+/* True if the write may give a key something that a blocked client waits for. */
+static bool audience_may_fill_key(const struct command *command) {
+    if (command->flags & CMD_BLOCKING) /* only those that move what they pop */
+        return (command->flags & CMD_DENYOOM) != 0;
+    if (command->scope == SCOPE_ALL) /* such as SWAPDB */
+        return true;
+    if (command->group == GROUP_GENERIC) /* those that copy or create a value */
+        return (command->keys[0].flags & KEY_ACCESS) || (command->flags & CMD_DENYOOM);
+    return command->group == GROUP_LIST || command->group == GROUP_ZSET || command->group == GROUP_GEO;
+}
+
+static bool audience_is_always_there(const struct command *command) {
+    if (command_queries_all_shards(command))
+        return command->group == GROUP_PUBSUB || command->group == GROUP_CONNECTION;
+    return command->scope == SCOPE_SUBSCRIBERS ||
+           (command->group == GROUP_STREAM && (command->flags & CMD_DENYOOM));
+}
+
+unsigned audience_kinds_of(const struct command *command) {
+    if (command == NULL)
+        return 0;
+    if (audience_is_always_there(command))
+        return AUDIENCE_ALWAYS;
+    if (command->scope == SCOPE_MULTI)
+        return AUDIENCE_EXEC;
+    if (route_is_push(command))
+        return AUDIENCE_ANNOUNCES;
+    if (command->group == GROUP_SCRIPTING && (command->flags & CMD_MAY_WRITE))
+        return AUDIENCE_BLOCKED | AUDIENCE_EVENTS | AUDIENCE_SUBSCRIBED;
+    unsigned kinds = command->flags & CMD_BLOCKING ? AUDIENCE_ANNOUNCES : 0;
+    if (command->flags & CMD_WRITE)
+        kinds |= AUDIENCE_EVENTS | (audience_may_fill_key(command) ? AUDIENCE_BLOCKED : 0);
+    return kinds;
+}
+
+static unsigned audience_kinds_of_queue(const struct conn *conn) {
+    const struct multi_batch *queued = multi_executed(conn, command_get(COMMAND_EXEC));
+    unsigned kinds = 0;
+    for (unsigned i = 0; queued != NULL && i < queued->count; i++)
+        kinds |= audience_kinds_of(queued->items[i].command);
+    return kinds & ~(unsigned)AUDIENCE_ANNOUNCES;
+}
+
+/* Returns the window's first command that arrived after the connection's last wait began, or NULL. */
+static struct conn_request *audience_find_uncleared(const struct conn *conn, struct conn_window *window) {
+    const struct intake_conn *c = shard_conn_of(conn)->intake;
+    const struct conn_input *input = &conn->input;
+    if (c == NULL)
+        return window->requests;
+    if (c->cleared_bytes == conn->activity.net_in_bytes)
+        return NULL;
+    if (input->query.len == 0) /* the window is in the receive buffer */
+        return window->requests;
+    uint64_t start =
+        conn->activity.net_in_bytes - input->deferred.len - (input->query.len - input->query_start);
+    for (struct conn_request *r = window->requests; r < window->requests + window->count; r++)
+        if (start + r->end > c->cleared_bytes)
+            return r;
+    return NULL;
+}
+
+static enum intake_rank audience_rank(const struct conn_window *window) {
+    for (int i = 0; i < window->count; i++)
+        if (audience_kinds_of(window->requests[i].command) & AUDIENCE_ANNOUNCES)
+            return INTAKE_ANNOUNCER;
+    return INTAKE_OTHER;
+}
+
+const struct conn_request *audience_check_window(struct shard *shard, struct conn *conn, unsigned kinds) {
+    struct conn_window *window = &conn->host->window;
+    if (conn->host != &shard->host) /* the stream from a primary */
+        return NULL;
+    bool announces = (kinds & AUDIENCE_ANNOUNCES) != 0;
+    if (kinds & AUDIENCE_EXEC)
+        kinds |= audience_kinds_of_queue(conn);
+    struct conn_request *first = NULL;
+    if (audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_ANNOUNCES | AUDIENCE_EXEC)))
+        first = audience_find_uncleared(conn, window);
+    if (first != NULL && intake_wait_try_clear(shard, conn, announces ? INTAKE_ANNOUNCER : INTAKE_OTHER))
+        first = NULL;
+    if (announces)
+        intake_owe(shard, conn, window->count);
+    if (first != NULL)
+        first->is_simple = false;
+    return first;
+}
+
+bool audience_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+    if (LIKELY(parsed != shard->prefetch->must_wait))
+        return false;
+    intake_wait_suspend(shard, conn, audience_rank(&conn->host->window));
+    return true;
+}
+
+void audience_note_routed(const struct shard *shard, struct conn *conn, const struct request *r) {
+    if (UNLIKELY(r->flags & REQUEST_IS_AWAITED)) {
+        audience_enable(shard, AUDIENCE_BLOCKED);
+        intake_note_blocking(conn);
+    } else if (UNLIKELY(route_is_push(r->command))) {
+        audience_enable(shard, AUDIENCE_SUBSCRIBED);
+        intake_note_subscribing(conn);
+    }
+}

@@ -1,0 +1,53 @@
+/* audience.h: decides which commands wait for the intake of other shards (shards/request/waiting/intake_wait.h).
+ *
+ * The *audience* of a command are the clients that it may serve or count: subscribers, and clients that are blocked on
+ * its keys. One of them may have announced itself or disconnected just before, on another shard. A command that can
+ * have an audience therefore waits, with the rest of its window, until that input has been taken in:
+ *
+ *   command                                     waits
+ *   PUBLISH, XADD, PUBSUB, CLIENT LIST          always
+ *   a write of a list or sorted set; RENAME     once any client has used a command that may block
+ *   any write                                   while keyspace events report writes
+ *   a script that may write                     in each of these cases, and once any client has subscribed
+ *
+ * So GET and SET do not pay, nor do the lists of a server whose clients never block. INFO does not wait either, because
+ * it must answer beside a shard that hangs. Only on the shard's own thread. */
+#pragma once
+
+#include "shards/runtime/server.h"
+
+/* What a command has to do with an audience. The values leave room for enum prefetch_need. */
+enum audience_kind {
+    AUDIENCE_ALWAYS = 1 << 8,
+    AUDIENCE_BLOCKED = 1 << 9,     /* may serve blocked clients */
+    AUDIENCE_EVENTS = 1 << 10,     /* may cause keyspace events */
+    AUDIENCE_SUBSCRIBED = 1 << 11, /* may publish */
+    AUDIENCE_ANNOUNCES = 1 << 12,  /* joins or leaves an audience */
+    AUDIENCE_EXEC = 1 << 13,       /* has the kinds of the queued commands */
+};
+
+/* One per server. */
+struct audience {
+    /* The kinds that matter now. It changes rarely, and publishes no other data. */
+    alignas(CACHE_LINE_BYTES) atomic_uint kinds;
+};
+
+/* Follows the configuration. On shard 0. */
+void audience_configure(const struct shard *shard);
+
+/* The command's enum audience_kind bits. `command` may be NULL. */
+unsigned audience_kinds_of(const struct command *command);
+
+/* True if audience_check_window must be called for a window whose commands have these kinds together. */
+static inline bool audience_matters(const struct shard *shard, unsigned kinds) {
+    return UNLIKELY(kinds & atomic_load_explicit(&shard->server->audience->kinds, memory_order_relaxed));
+}
+
+/* Returns the window's first command that must wait, or NULL. That command is no longer simple. */
+const struct conn_request *audience_check_window(struct shard *shard, struct conn *conn, unsigned kinds);
+
+/* Returns true after suspending the connection, if `parsed` is that command. */
+bool audience_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed);
+
+/* Call after routing a command on the slow path. */
+void audience_note_routed(const struct shard *shard, struct conn *conn, const struct request *r);

@@ -1,0 +1,126 @@
+/* intake.h: how far a shard has taken in what its clients have sent, for other shards to see.
+ *
+ * Some input changes what later commands of other clients do, and nobody waits for its reply: a disconnect, a
+ * SUBSCRIBE, or a command that blocks. The last two *announce* a waiting client. Such input is *taken in* once it has
+ * its place in the serial order. A command that must not overtake it waits for that (intake_wait.h).
+ *
+ * A shard takes input in *passes*, from the start of a poll until the commands that it has received are sent to their
+ * owners. It publishes two things:
+ *
+ *   - The last pass whose input is all taken in. A pass that begins after some input has arrived receives it.
+ *   - Whether it is *quiet*: between two passes or asleep, with everything taken in. If it then has no input in the
+ *     kernel either (io_has_input), nobody needs to wait for it or to wake it.
+ *
+ * Publishing has a price, chiefly a dearer sleep (io_watch_sleep). So a shard publishes only while it is *watched*:
+ * for some thousand passes after a shard has asked. Otherwise it seems to be in the middle of a pass.
+ *
+ * A connection whose announcement cannot take effect in the same pass has a *debt*, which keeps that pass unfinished.
+ * An announcing connection may itself wait for the intake of others. To prevent a cycle, it waits in a lower *rank*,
+ * in which the debts of such waiting connections do not count.
+ *
+ *   I1  A shard receives only within a pass. It raises `pass` before it asks the kernel, so an observer that finds no
+ *       input in the kernel and then the same `pass` has missed none.
+ *   I2  done[rank] never falls, and does not rise to the pass of a debt that counts in the rank.
+ *   I3  A debt ends by a deadline, unless it waits for something that cannot depend on a client.
+ *   I4  A waiter sets its bit and then looks again, and the shard publishes and then looks at the bits. Both use
+ *       sequentially consistent operations, so one sees the other.
+ *
+ * Functions are for the shard's own thread unless noted. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+
+enum intake_rank { INTAKE_ANNOUNCER, INTAKE_OTHER, INTAKE_RANKS };
+
+/* What a connection owes and what it waits for. It is allocated on first use. */
+struct intake_conn {
+    struct conn *conn;
+
+    struct link debt_link;        /* in intake.debts, while the connection has a debt */
+    uint64_t debt_pass;           /* the first pass that the debt keeps unfinished */
+    uint64_t debt_commands;       /* the debt ends when conn.activity.commands reaches this */
+    int64_t debt_deadline_ms;     /* by conn_host.now_ms */
+    uint64_t subscribed_position; /* the replies before this position are those of subscriptions */
+
+    /* intake_wait.c. Amounts of input are values of conn.activity.net_in_bytes. */
+    struct link wait_link;
+    enum intake_rank rank;  /* while wait_link is linked */
+    uint64_t waiting_bytes; /* the input that the wait is for */
+    uint64_t cleared_bytes; /* the input that has waited enough */
+};
+
+/* One per shard. The fields are private. */
+struct intake {
+    /* Any thread. */
+    alignas(CACHE_LINE_BYTES) atomic_bool is_watched;
+    atomic_uint conn_count; /* the shard's connections at the end of its last pass */
+    _Atomic uint64_t pass;
+    _Atomic uint64_t done[INTAKE_RANKS];
+    _Atomic uint64_t quiet[INTAKE_RANKS]; /* equals `pass` while the shard is quiet */
+    alignas(
+        CACHE_LINE_BYTES) _Atomic uint64_t waiters[SHARD_SET_WORDS]; /* shards to wake at the next change */
+
+    /* The shard's own thread. Any holder of the baton may remove a debt. */
+    alignas(CACHE_LINE_BYTES) struct shard *shard;
+    unsigned passes_left;          /* until the watch ends; 0: the shard does not publish */
+    uint64_t received;             /* what `done` would be without debts */
+    uint64_t limits[INTAKE_RANKS]; /* what the debts allow `done` to be, as of the end of the last pass */
+    struct link debts;             /* oldest first */
+    struct io_sleep_watcher watcher;
+};
+
+void intake_init(struct shard *shard);
+
+/* ---- the event loop ---- */
+
+void intake__begin_pass(struct shard *shard);
+void intake__end_pass(struct shard *shard);
+
+/* Call before the iteration's poll. */
+static inline void intake_begin_pass(struct shard *shard) {
+    if (UNLIKELY(atomic_load_explicit(&shard->intake->is_watched, memory_order_relaxed)))
+        intake__begin_pass(shard);
+}
+
+/* True while a debt may end without any event, so that the shard must not sleep for long. */
+static inline bool intake_has_debts(const struct shard *shard) {
+    return UNLIKELY(!link_is_empty(&shard->intake->debts));
+}
+
+/* Call when the commands that the poll has received are sent to their owners. */
+static inline void intake_end_pass(struct shard *shard) {
+    if (UNLIKELY(shard->intake->passes_left != 0) || intake_has_debts(shard))
+        intake__end_pass(shard);
+}
+
+/* ---- connections ---- */
+
+/* The connection's state, which is allocated if necessary. */
+struct intake_conn *intake_conn_get(struct conn *conn);
+
+/* Gives the connection a debt, unless it has one, because one of its next `commands` commands announces it. */
+void intake_owe(struct shard *shard, struct conn *conn, int commands);
+
+/* The connection's command that may block has been routed. This ends its debt. */
+void intake_note_blocking(struct conn *conn);
+
+/* A command that subscribes has been routed. It takes effect when it replies. */
+void intake_note_subscribing(struct conn *conn);
+
+/* Ends the debt and the wait of a connection that is closing or leaving its shard, and frees its state. For the baton
+ * holder. */
+void intake_forget(struct conn *conn);
+
+/* ---- other shards; on the observer's own thread ---- */
+
+/* The first pass that is sure to receive all input that has reached the shard so far. */
+uint64_t intake_next_pass(const struct shard *observed);
+
+/* True if the shard has finished `pass`, or has nothing to take in. Otherwise it will get there. */
+bool intake_has_reached(struct shard *observed, enum intake_rank rank, uint64_t pass);
+
+/* Has the observer woken once, when the result of intake_has_reached may have changed. Ask again before sleeping. */
+void intake_request_wake(const struct shard *observer, struct shard *observed);
+
+/* True if the calling shard has itself nothing left to take in, apart from the input that it is dispatching. */
+bool intake_is_up_to_date(const struct shard *shard);

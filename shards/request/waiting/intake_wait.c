@@ -1,0 +1,147 @@
+/* intake_wait.c: begins and ends the fences of a shard.
+ *
+ * Shard 0 is always among the shards that a fence looks at, because it accepts the connections. A client may send its
+ * first command before it has been accepted. So a fence during which a client was accepted begins once more, to include
+ * that client's shard. */
+#include "shards/request/waiting/intake_wait.h"
+
+#include "shards/request/waiting/busy.h"
+#include "shards/request/waiting/conn_suspend.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/shard_loads.h"
+#include "shards/runtime/traffic_counters.h"
+
+void intake_wait_init(struct intake_wait *wait) {
+    for (int rank = 0; rank < INTAKE_RANKS; rank++) {
+        link_init_head(&wait->fences[rank].waiting);
+        link_init_head(&wait->fences[rank].next);
+    }
+}
+
+/* At shutdown, another shard's event loop may already be closed. */
+static bool intake_wait_is_waived(const struct server *server) {
+    return busy_is_any(server) || atomic_load(&server->is_stopping);
+}
+
+/* Looks at all shards that may have input, and records those that are behind. */
+static void intake_wait_look(struct shard *shard, enum intake_rank rank) {
+    const struct server *server = shard->server;
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    fence->behind = (struct shard_set){{0}};
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        if (i != 0 && atomic_load_explicit(&server->loads->conns[i], memory_order_relaxed) == 0)
+            continue;
+        if (i == shard->index && intake_is_up_to_date(shard))
+            continue;
+        fence->passes[i] = intake_next_pass(server->shards[i]);
+        if (!intake_has_reached(server->shards[i], rank, fence->passes[i]))
+            shard_set_add(&fence->behind, i);
+    }
+}
+
+static void intake_wait_begin(struct shard *shard, enum intake_rank rank) {
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    fence->begun_iteration = shard->iteration;
+    fence->accepted = atomic_load(&shard->server->next_conn_id);
+    intake_wait_look(shard, rank);
+}
+
+/* Returns the first shard that is still behind, or NULL if the fence has ended. */
+static struct shard *intake_wait_find_behind(struct shard *shard, enum intake_rank rank) {
+    const struct server *server = shard->server;
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    while (!intake_wait_is_waived(server)) {
+        SHARD_SET_FOR_EACH (i, &fence->behind) {
+            if (!intake_has_reached(server->shards[i], rank, fence->passes[i]))
+                return server->shards[i];
+            shard_set_remove(&fence->behind, i);
+        }
+        if (fence->accepted == 0 || fence->accepted == atomic_load(&server->next_conn_id))
+            break;
+        fence->accepted = 0;
+        intake_wait_look(shard, rank);
+    }
+    return NULL;
+}
+
+bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_rank rank) {
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    if (fence->cleared_iteration != shard->iteration && !intake_wait_is_waived(shard->server)) {
+        if (!link_is_empty(&fence->waiting))
+            return false;
+        if (fence->begun_iteration != shard->iteration)
+            intake_wait_begin(shard, rank);
+        if (intake_wait_find_behind(shard, rank) != NULL || sequencer_has_work(&shard->sequencer)) /* I2 */
+            return false;
+        fence->cleared_iteration = shard->iteration;
+    }
+    intake_conn_get(conn)->cleared_bytes = conn->activity.net_in_bytes;
+    return true;
+}
+
+void intake_wait_suspend(struct shard *shard, struct conn *conn, enum intake_rank rank) {
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    struct intake_conn *c = intake_conn_get(conn);
+    c->rank = rank;
+    c->waiting_bytes = conn->activity.net_in_bytes;
+    link_remove(&c->wait_link);
+    link_push_back(fence->begun_iteration == shard->iteration ? &fence->waiting : &fence->next, /* I1 */
+                   &c->wait_link);
+    shard->intake_wait->is_running = true;
+    shard->engine.counters[COUNTER_intake_waits]++;
+    conn_suspend(conn, SUSPEND_INTAKE);
+    conn->is_waiting_for_turn = true; /* the wait is as short, so the socket is not paused either */
+}
+
+/* Resumes the fence's connections and returns true, if it has ended. */
+static bool intake_wait_try_end(struct shard *shard, enum intake_rank rank) {
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    if (intake_wait_find_behind(shard, rank) != NULL)
+        return false;
+    fence->cleared_iteration = fence->begun_iteration;
+    LINK_POP_EACH (struct intake_conn, c, &fence->waiting, wait_link) {
+        c->cleared_bytes = c->waiting_bytes;
+        link_remove(&c->conn->paused_link);
+        conn_resume_soon(c->conn);
+    }
+    return true;
+}
+
+/* Returns true if the rank's fence is still running afterwards. */
+static bool intake_wait_advance(struct shard *shard, enum intake_rank rank) {
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    if (!link_is_empty(&fence->waiting) && !intake_wait_try_end(shard, rank))
+        return true;
+    if (link_is_empty(&fence->next))
+        return false;
+    link_move_all(&fence->waiting, &fence->next);
+    LINK_FOR_EACH (struct intake_conn, c, &fence->waiting, wait_link)
+        c->waiting_bytes = c->conn->activity.net_in_bytes;
+    if (!intake_wait_is_waived(shard->server))
+        intake_wait_begin(shard, rank);
+    return !intake_wait_try_end(shard, rank);
+}
+
+void intake_wait_run(struct shard *shard) {
+    bool is_running = false;
+    for (enum intake_rank rank = 0; rank < INTAKE_RANKS; rank++)
+        is_running |= intake_wait_advance(shard, rank);
+    shard->intake_wait->is_running = is_running;
+}
+
+static bool intake_wait_prepare_fence(struct shard *shard, enum intake_rank rank) {
+    const struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    if (link_is_empty(&fence->waiting))
+        return link_is_empty(&fence->next);
+    struct shard *asked = NULL, *behind;
+    while ((behind = intake_wait_find_behind(shard, rank)) != NULL && behind != asked) {
+        intake_request_wake(shard, behind);
+        asked = behind;
+    }
+    return behind != NULL;
+}
+
+bool intake_wait_prepare_sleep(struct shard *shard) {
+    return intake_wait_prepare_fence(shard, INTAKE_ANNOUNCER) &&
+           intake_wait_prepare_fence(shard, INTAKE_OTHER);
+}

@@ -1,0 +1,123 @@
+"""Input that has reached one shard's socket is not overtaken by a later command on another shard.
+
+The shard of the first client is stalled, so its input stays unread for as long as the test wants.
+"""
+
+import pytest
+from support import stall
+from support.matrix import BACKENDS
+from support.placement import client_on, keys_of
+from support.resp import encode, split_line
+from support.wait import wait_for_blocked
+
+SHARDS = 3
+LATE, PROMPT = 1, 2  # the shards of the first client and of the second
+KEY, OTHER = keys_of(PROMPT, SHARDS, 2)
+
+
+@pytest.fixture(params=BACKENDS)
+def backend(request):
+    return request.param
+
+
+def send(client, commands):
+    client.send_raw(b"".join(encode(*split_line(command)) for command in commands))
+
+
+class Race:
+    def __init__(self, server):
+        self.server = server
+        self.first, self.second = client_on(server, LATE), client_on(server, PROMPT)
+        self.observer = client_on(server, PROMPT)
+
+    def run(self, first, *second):
+        """Calls `first`, then sends the pipeline `second`, and returns its replies."""
+        with stall.stalled(self.server, LATE):
+            first()
+            send(self.second, second)
+            stall.settle(self.observer)
+            assert self.second.is_silent(0.001)
+        return [self.second.reply() for _ in second]
+
+    def sends(self, *commands):
+        return lambda: send(self.first, commands)
+
+
+@pytest.fixture
+def race(new_server, backend):
+    return Race(new_server(shards=SHARDS, backend=backend))
+
+
+PUSHES = {
+    "push": (f"LPUSH {KEY} job",),
+    "transaction": ("MULTI", f"LPUSH {KEY} job", "EXEC"),
+    "script": (f"EVAL \"return redis.call('LPUSH', KEYS[1], 'job')\" 1 {KEY}",),
+    "rename": (f"RENAME {OTHER} {KEY}",),
+    "blocking move": (f"BLMOVE {OTHER} {KEY} LEFT LEFT 0",),
+}
+
+
+@pytest.mark.parametrize("push", PUSHES)
+def test_a_job_does_not_go_to_a_worker_that_has_disconnected(race, push):
+    race.second("LPUSH", OTHER, "job")
+    race.first.send("BRPOP", KEY, 0)
+    wait_for_blocked(race.server, 1)
+    race.run(race.first.close, *PUSHES[push])
+    assert race.observer("LRANGE", KEY, 0, -1) == [b"job"]
+
+
+@pytest.mark.parametrize("before", [(), (f"SET {KEY} v",), ("SUBSCRIBE a", "SUBSCRIBE b"), ("PUBLISH a x",)], ids=repr)
+def test_a_message_reaches_a_subscription_that_is_not_confirmed_yet(race, before):
+    assert race.run(race.sends(*before, "SUBSCRIBE news"), "PUBLISH news hello") == [1]
+
+
+def test_a_message_does_not_count_a_subscriber_that_has_disconnected(race):
+    race.first.send("SUBSCRIBE", "news")
+    race.first.read()
+    assert race.run(race.first.close, "PUBSUB NUMSUB news", "PUBLISH news hello") == [[b"news", 0], 0]
+
+
+def test_a_keyspace_event_reaches_a_subscription_that_is_not_confirmed_yet(race):
+    race.observer("CONFIG", "SET", "notify-keyspace-events", "K$")
+    race.run(race.sends(f"SUBSCRIBE __keyspace@0__:{KEY}"), f"SET {KEY} v")
+    assert [race.first.read()[2] for _ in range(2)] == [1, b"set"]
+
+
+def test_a_reader_of_new_entries_gets_the_one_that_was_added_after_it_asked(race):
+    entry, = race.run(race.sends(f"XREAD BLOCK 0 STREAMS {KEY} $"), f"XADD {KEY} * f v")
+    assert race.first.reply() == [[KEY.encode(), [[entry, [b"f", b"v"]]]]]
+
+
+def test_a_later_pop_does_not_take_the_job_of_a_worker(race):
+    race.observer("BLPOP", OTHER, 0.001)
+    assert race.run(race.sends(f"BLPOP {KEY} 0"), f"LPUSH {KEY} job", f"LPOP {KEY}") == [1, None]
+    assert race.first.reply() == [KEY.encode(), b"job"]
+
+
+def test_input_that_arrives_during_a_wait_waits_for_what_came_before_it(race):
+    """The first PUBLISH waits only for shard LATE. The subscription comes later, on a shard that was idle."""
+    subscriber = client_on(race.server, 0)
+    with stall.stalled(race.server, LATE):
+        race.first.send("PING")
+        race.second.send("PUBLISH", "other", "x")
+        stall.settle(race.observer)
+        subscriber.send("SUBSCRIBE", "news")
+        race.second.send("PUBLISH", "news", "hello")
+        stall.settle(race.observer)
+    assert [race.second.reply(), race.second.reply()] == [0, 1]
+
+
+def test_commands_without_an_audience_do_not_wait_for_another_shard(race):
+    with stall.stalled(race.server, LATE):
+        race.first.send("PING")
+        assert race.second.pipeline(f"SET {KEY} v", f"GET {KEY}", f"LPUSH {OTHER} x")[1:] == [b"v", 1]
+
+
+def test_a_shard_without_input_is_not_waited_for(race):
+    stall.spare_publishers(race.server, race.second)
+    with stall.stalled(race.server, LATE):
+        assert race.second("PUBLISH", "news", "hello") == 0
+
+
+def test_a_subscription_behind_a_command_that_never_ends_does_not_stop_publishers(race):
+    assert race.run(race.sends("SET k v", "WAIT 1 0", "SUBSCRIBE news"), "PUBLISH news hello") == [0]
