@@ -4,6 +4,7 @@
 #include "core/base/attr.h"
 #include "core/script/lua_internals.h"
 
+#include <stdckdint.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -57,4 +58,20 @@ void lib_push_float(lua_State *L, uint64_t bits, bool is_double) {
         memcpy(&number, &low, sizeof number);
         lua_pushnumber(L, number);
     }
+}
+
+/* Doubles the buffer into a new userdata. The old one lives until the next GC step, so a result of n bytes needs up to
+ * 3n temporarily. */
+void lib_buf_grow(struct lib_buf *b, size_t more) {
+    size_t wanted;
+    if (ckd_add(&wanted, b->len, more) || wanted > SIZE_MAX / 4)
+        luaL_error(b->L, "not enough memory");
+    size_t cap = b->cap * 2;
+    if (cap < wanted)
+        cap = wanted + wanted / 2;
+    char *block = lua_newuserdata(b->L, cap);
+    memcpy(block, b->ptr, b->len);
+    lua_replace(b->L, b->slot);
+    b->ptr = block;
+    b->cap = cap;
 }

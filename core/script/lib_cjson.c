@@ -324,20 +324,50 @@ static int cjson_keep_buffer(lua_State *L) {
     return 1;
 }
 
-static const char cjson_first_decoder = 0; /* in the registry: cjson.decode of the first library */
+/* In the registry: an array of what holds the settings of the first library. They are the userdata of lua-cjson, which
+ * owns no memory (cjson_keep_buffer), and two functions with a boolean upvalue. A copy has the same order. */
+static const char cjson_first_settings = 0;
+enum { CJSON_USERDATA = 1, CJSON_FIRST_SWITCH };
+static const struct {
+    const char *function;
+    int upvalue;
+} cjson_switches[] = {{"decode_array_with_array_mt", 1}, {"encode_keep_buffer", CJSON_OWN}};
 
-/* Pushes the function decode_array_with_array_mt of the first library, and its setting. Returns lua-cjson's settings,
- * which own no memory (cjson_keep_buffer). */
+/* Registers the settings of the library on top of the stack, if it is the first. */
+static void cjson_register_settings(lua_State *L) {
+    int library = lua_gettop(L);
+    if (lua_rawgetp(L, LUA_REGISTRYINDEX, &cjson_first_settings) == LUA_TNIL) {
+        lua_newtable(L);
+        for (int i = 0; i < (int)COUNT_OF(cjson_switches); i++) {
+            lua_getfield(L, library, cjson_switches[i].function);
+            lua_rawseti(L, -2, CJSON_FIRST_SWITCH + i);
+        }
+        lua_getfield(L, library, "decode");
+        lua_getupvalue(L, -1, CJSON_SETTINGS);
+        lua_rawseti(L, -3, CJSON_USERDATA);
+        lua_pop(L, 1);
+        lua_rawsetp(L, LUA_REGISTRYINDEX, &cjson_first_settings);
+    }
+    lua_settop(L, library);
+}
+
+/* Pushes the array of cjson_first_settings, and returns the memory of its userdata. */
 static void *cjson_push_settings(lua_State *L, size_t *bytes_out) {
-    lua_rawgetp(L, LUA_REGISTRYINDEX, &cjson_first_decoder);
-    lua_getupvalue(L, -1, CJSON_SETTINGS);
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &cjson_first_settings);
+    lua_rawgeti(L, -1, CJSON_USERDATA);
     void *settings = lua_touserdata(L, -1);
     *bytes_out = lua_rawlen(L, -1);
-    lua_getupvalue(L, -2, CJSON_OWN);
-    lua_replace(L, -3);
     lua_pop(L, 1);
-    lua_getupvalue(L, -1, 1);
     return settings;
+}
+
+/* Reads a switch of the array on top of the stack. */
+static bool cjson_is_on(lua_State *L, int index) {
+    lua_rawgeti(L, -1, CJSON_FIRST_SWITCH + index);
+    lua_getupvalue(L, -1, cjson_switches[index].upvalue);
+    bool is_on = lua_toboolean(L, -1);
+    lua_pop(L, 2);
+    return is_on;
 }
 
 void lib_cjson_get_settings(lua_State *L, struct buf *copy_out) {
@@ -345,24 +375,31 @@ void lib_cjson_get_settings(lua_State *L, struct buf *copy_out) {
     const void *settings = cjson_push_settings(L, &bytes);
     copy_out->len = 0;
     buf_put(copy_out, settings, bytes);
-    buf_put_char(copy_out, (char)lua_toboolean(L, -1));
-    lua_pop(L, 2);
+    for (int i = 0; i < (int)COUNT_OF(cjson_switches); i++)
+        buf_put_char(copy_out, (char)cjson_is_on(L, i));
+    lua_pop(L, 1);
 }
 
 void lib_cjson_set_settings(lua_State *L, const struct buf *copy) {
     size_t bytes;
     void *settings = cjson_push_settings(L, &bytes);
     memcpy(settings, copy->ptr, bytes);
-    lua_pushboolean(L, copy->ptr[bytes]);
-    lua_setupvalue(L, -3, 1);
-    lua_pop(L, 2);
+    for (int i = 0; i < (int)COUNT_OF(cjson_switches); i++) {
+        lua_rawgeti(L, -1, CJSON_FIRST_SWITCH + i);
+        lua_pushboolean(L, (copy->ptr + bytes)[i]);
+        lua_setupvalue(L, -2, cjson_switches[i].upvalue);
+        lua_pop(L, 1);
+    }
+    lua_pop(L, 1);
 }
 
 bool lib_cjson_has_settings(lua_State *L, const struct buf *copy) {
     size_t bytes;
     const void *settings = cjson_push_settings(L, &bytes);
-    bool is_equal = memcmp(settings, copy->ptr, bytes) == 0 && lua_toboolean(L, -1) == copy->ptr[bytes];
-    lua_pop(L, 2);
+    bool is_equal = memcmp(settings, copy->ptr, bytes) == 0;
+    for (int i = 0; i < (int)COUNT_OF(cjson_switches); i++)
+        is_equal &= cjson_is_on(L, i) == (copy->ptr + bytes)[i];
+    lua_pop(L, 1);
     return is_equal;
 }
 
@@ -398,11 +435,6 @@ int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes) {
     lua_pushvalue(L, -1);
     lua_setfield(L, -3, "decode_array_with_array_mt");
     cjson_guard(L, "decode", cjson_decode, text_max_bytes);
-    if (lua_rawgetp(L, LUA_REGISTRYINDEX, &cjson_first_decoder) == LUA_TNIL) {
-        lua_getfield(L, -2, "decode");
-        lua_rawsetp(L, LUA_REGISTRYINDEX, &cjson_first_decoder);
-    }
-    lua_pop(L, 1);
     lua_pushnil(L);
     cjson_guard(L, "encode_max_depth", cjson_set_depth, text_max_bytes);
     lua_pushnil(L);
@@ -411,5 +443,6 @@ int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes) {
     cjson_guard(L, "encode_keep_buffer", cjson_keep_buffer, text_max_bytes);
     lua_pushcfunction(L, lib_cjson_open);
     lua_setfield(L, -2, "new");
+    cjson_register_settings(L);
     return 1;
 }

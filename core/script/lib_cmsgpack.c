@@ -15,7 +15,6 @@
  * list from what Redis gives. */
 #include "core/base/attr.h"
 #include "core/script/lib.h"
-#include "core/script/lib_buf.h"
 
 #include <limits.h>
 

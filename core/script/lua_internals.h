@@ -28,6 +28,30 @@ struct lua_string_head {
     uint8_t reserved_word; /* 0: an ordinary name */
 };
 
+/* The start of a table, which lua_readonly_check verifies. */
+struct lua_table_head {
+    void *next;
+    uint8_t type;
+    uint8_t marks;
+    uint8_t flags;
+    uint8_t log2_nodes;
+    uint32_t array_limit; /* only a hint of the size; see luaH_realasize */
+    void *array;          /* of struct lua_value */
+    void *nodes;          /* the hash part: one shared address for all empty ones */
+    void *last_free_node;
+    void *metatable;
+};
+
+enum { TABLE_NODE_BYTES = 24 };
+
+/* The start of an upvalue of a Lua function. */
+struct lua_upvalue_head {
+    void *next;
+    uint8_t tag;
+    uint8_t gc_marks;
+    struct lua_value *value;
+};
+
 /* The start of lua_State, which the tests of lua_stack verify. */
 struct lua_state_head {
     void *next;
@@ -51,6 +75,7 @@ enum lua_event {
 };
 
 struct lua_string_head *luaS_newlstr(lua_State *L, const char *text, size_t len);
+unsigned luaH_realasize(const struct lua_table_head *table);
 const char *luaO_pushfstring(lua_State *L, const char *format, ...);
 int luaO_rawarith(lua_State *L, int operation, const struct lua_value *a, const struct lua_value *b,
                   struct lua_value *result);

@@ -85,35 +85,13 @@ static int math_max(lua_State *L) {
 
 static const uint64_t RANDOM_FACTOR = 0x5DEECE66D;
 static const uint64_t RANDOM_ADDEND = 0xB;
-static const uint64_t RANDOM_MASK = (1ULL << 48) - 1;
-
-static uint64_t random_seeded(uint32_t seed) {
-    return (uint64_t)seed << 16 | 0x330E;
-}
-
-/* The state after 2^log2_count steps. */
-static uint64_t random_skip(uint64_t state, unsigned log2_count) {
-    uint64_t factor = RANDOM_FACTOR;
-    uint64_t addend = RANDOM_ADDEND;
-    for (unsigned i = 0; i < log2_count; i++) { /* one step composed with itself is two steps */
-        addend *= factor + 1;
-        factor *= factor;
-    }
-    return (state * factor + addend) & RANDOM_MASK;
-}
-
-uint64_t lua_math_random_state(unsigned stream) {
-    enum { STREAM_LOG2_LENGTH = 40 };
-    uint64_t state = random_seeded(0x1234ABCD);
-    for (unsigned i = 0; i < stream; i++)
-        state = random_skip(state, STREAM_LOG2_LENGTH);
-    return state;
-}
 
 static int math_random(lua_State *L) {
-    uint64_t *state = script_lua_vm(L)->host.random;
-    *state = (*state * RANDOM_FACTOR + RANDOM_ADDEND) & RANDOM_MASK;
-    double unit = (double)((*state >> 17) % INT32_MAX) / INT32_MAX;
+    const struct script_host *host = &script_lua_vm(L)->host;
+    uint64_t state = *host->random != 0 ? *host->random : host->take_random(host->ctx);
+    uint64_t bits = (state * RANDOM_FACTOR + RANDOM_ADDEND) & SCRIPT_RANDOM_BITS;
+    *host->random = (state & ~SCRIPT_RANDOM_BITS) | bits;
+    double unit = (double)((bits >> 17) % INT32_MAX) / INT32_MAX;
     int count = lua_gettop(L);
     if (count > 2)
         return luaL_error(L, "wrong number of arguments");
@@ -129,7 +107,8 @@ static int math_random(lua_State *L) {
 }
 
 static int math_randomseed(lua_State *L) {
-    *script_lua_vm(L)->host.random = random_seeded((uint32_t)luaL_checkinteger(L, 1));
+    uint64_t seed = (uint32_t)luaL_checkinteger(L, 1);
+    *script_lua_vm(L)->host.random = SCRIPT_RANDOM_IS_SET | SCRIPT_RANDOM_IS_SEEDED | seed << 16 | 0x330E;
     return 0;
 }
 

@@ -5,46 +5,20 @@
  *   I2  No function available to scripts returns `real`. `pairs` and `next` are replaced, as __pairs would expose it.
  *
  * Redis patches Lua to flag tables as read-only. Basalt links the distribution's unmodified library, at the
- * cost of a second lookup per access to a shared table.
- *
- * lua_readonly_hash_part reads Lua 5.4's internal table header:
- *
- *   offset  width  field (64-bit machine)
- *        0      8  next object
- *        8      1  type
- *        9      1  GC marks
- *       10      1  flags
- *       11      1  log2 of the node count
- *       12      4  size of the array part
- *       16      8  array part
- *       24      8  hash part: one shared address for all empty ones */
+ * cost of a second lookup per access to a shared table. */
 #include "core/script/lua_readonly.h"
 
 #include "core/base/attr.h"
 #include "core/script/lib.h"
 #include "core/script/lua_bugs.h"
+#include "core/script/lua_internals.h"
 
 #include <lauxlib.h>
-#include <stddef.h>
-#include <stdint.h>
 
 static const char readonly_refusal[] = "Attempt to modify a readonly table";
 /* Only the addresses of these two constants are used, as keys that no script can form. */
 static const char readonly_views = 0; /* in the registry: the map from real tables to views */
 static const char readonly_mark = 0;  /* in a view's metatable: the real table */
-
-struct lua_table_head {
-    void *next;
-    uint8_t type;
-    uint8_t marks;
-    uint8_t flags;
-    uint8_t log2_nodes;
-    uint32_t array_size;
-    void *array;
-    void *nodes;
-};
-
-static_assert(offsetof(struct lua_table_head, nodes) == 24, "as drawn above");
 
 bool lua_readonly_unwrap(lua_State *L, int index) {
     if (lua_type(L, index) != LUA_TTABLE || !lua_getmetatable(L, index))
@@ -207,5 +181,8 @@ void lua_readonly_check(lua_State *L) {
     lua_pushboolean(L, 1);
     lua_setfield(L, -2, "field");
     must(lua_readonly_hash_part(L, -1) != none);
+    lua_pushvalue(L, -2);
+    lua_setmetatable(L, -2);
+    must(t->metatable == lua_topointer(L, -2));
     lua_pop(L, 2);
 }

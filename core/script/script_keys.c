@@ -6,6 +6,7 @@
  *
  *   KEYS[...]  #KEYS  unpack(KEYS, ...)  for _, key in ipairs(KEYS)      KEYS is read, and does not escape
  *   redis.log  redis.sha1hex  ...                                        no command runs
+ *   cjson.encode  cjson.decode  ...                                      no setting changes
  *   redis.call("name", ...)  redis.pcall("name", ...)                    with a key wherever the command may take one
  *
  *   I1  Each expression of a harmful kind stands for one doubt. No variable, field or operator keeps such a kind, so
@@ -31,13 +32,16 @@ struct known_name {
 static const struct known_name known_globals[] = {
     {"KEYS", SCRIPT_VALUE_KEYS},     {"redis", SCRIPT_VALUE_REDIS},  {"server", SCRIPT_VALUE_REDIS},
     {"unpack", SCRIPT_VALUE_UNPACK}, {"ipairs", SCRIPT_VALUE_PAIRS}, {"pairs", SCRIPT_VALUE_PAIRS},
+    {"cjson", SCRIPT_VALUE_CJSON},
 };
 
 /* None of these can reach a global, or compile code. */
 static const char *const harmless_globals[] = {
-    "ARGV",   "assert", "bit",    "cjson",  "cmsgpack", "error",    "math",     "next", "pcall",  "rawequal",
-    "rawget", "select", "string", "struct", "table",    "tonumber", "tostring", "type", "xpcall",
+    "ARGV",   "assert", "bit",    "cmsgpack", "error", "math",     "next",     "pcall", "rawequal",
+    "rawget", "select", "string", "struct",   "table", "tonumber", "tostring", "type",  "xpcall",
 };
+
+static const char *const harmless_cjson_fields[] = {"decode", "encode", "new", "null"};
 
 static const char *const harmless_redis_fields[] = {
     "acl_check_cmd", "error_reply",  "log",       "replicate_commands", "set_repl",    "setresp",
@@ -93,8 +97,7 @@ struct script_value script_keys_loop_variable(struct script_keys *proof, const s
 static bool command_is_plain(const struct command *command) {
     switch (command->id) {
     case COMMAND_ECHO:
-    case COMMAND_PING:
-    case COMMAND_TIME: return true;
+    case COMMAND_PING: return true;
     case COMMAND_COPY:
     case COMMAND_MOVE:
     case COMMAND_SORT:
@@ -156,6 +159,8 @@ struct script_value script_keys_global(struct script_keys *proof, struct bytes n
 
 struct script_value script_keys_field(struct script_keys *proof, struct script_value table,
                                       struct bytes name) {
+    if (table.kind == SCRIPT_VALUE_CJSON)
+        proof->doubts -= is_one_of(name, harmless_cjson_fields, COUNT_OF(harmless_cjson_fields));
     if (table.kind != SCRIPT_VALUE_REDIS)
         return value_of(SCRIPT_VALUE_OTHER);
     if (bytes_equal(name, BYTES_LIT("call")) || bytes_equal(name, BYTES_LIT("pcall")))

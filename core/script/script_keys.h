@@ -1,7 +1,8 @@
 /* script_keys.h: proves that a script uses only its declared keys.
  *
  * A script that may use an undeclared key of another shard needs an undo log and delays later commands until it ends.
- * Scripts with a proof skip both, so a proof must never be wrong. Thread: any. */
+ * So does one that may change the settings of cjson, or whose TIME must not exceed that of a later script. Scripts
+ * with a proof skip both, so a proof must never be wrong. Thread: any. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -30,10 +31,11 @@ struct script_value {
         SCRIPT_VALUE_KEY,    /* an element of KEYS, or nil */
         SCRIPT_VALUE_UNPACK,
         SCRIPT_VALUE_PAIRS, /* the function pairs or ipairs */
-        /* The remaining kinds give access to KEYS or to commands, so each use must be justified (I1 in
+        /* The remaining kinds give access to KEYS, to commands or to settings, so each use must be justified (I1 in
          * script_keys.c). */
         SCRIPT_VALUE_KEYS,
         SCRIPT_VALUE_KEYS_ITERATOR,
+        SCRIPT_VALUE_CJSON,
         SCRIPT_VALUE_REDIS,
         SCRIPT_VALUE_CALL, /* redis.call or redis.pcall */
     } kind;

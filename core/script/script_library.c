@@ -14,6 +14,7 @@
 #include "core/script/lua_translate.h"
 #include "core/script/script_flags.h"
 #include "core/script/script_lua.h"
+#include "core/script/script_variables.h"
 
 /* Registry keys of the library environment and the load-time globals. */
 static const char library_env[] = "library_env";
@@ -224,7 +225,19 @@ static int register_function(lua_State *L) {
     return 0;
 }
 
+void script_library_record(struct script_vm *vm, struct script_library *library) {
+    lua_createtable(vm->L, library->count, 0);
+    for (int i = 0; i < library->count; i++) {
+        lua_rawgeti(vm->L, LUA_REGISTRYINDEX, library->functions[i].function);
+        lua_rawseti(vm->L, -2, i + 1);
+    }
+    script_variables_record(vm->L);
+    library->variables = luaL_ref(vm->L, LUA_REGISTRYINDEX);
+}
+
 void script_library_drop(struct script_vm *vm, struct script_library *library) {
+    if (vm && library->variables != 0)
+        script_vm_drop(vm, library->variables);
     for (int i = 0; i < library->count; i++) {
         struct script_function *f = &library->functions[i];
         if (vm)

@@ -18,6 +18,7 @@ struct script_function {
 struct script_library {
     struct script_function *functions; /* in the order in which they were registered */
     int count;
+    int variables;     /* handle of their image (script_variables.h), after script_library_record; else 0 */
     size_t text_bytes; /* of the names and descriptions; the VM's memory limit applies to them separately */
 };
 
@@ -34,6 +35,9 @@ bool script_library_is_name(struct bytes name);
  * false, registers nothing and appends a message without error code to `error`. */
 bool script_library_run(struct script_vm *vm, struct script_run *run, struct bytes code,
                         struct script_library *library_out, struct buf *error);
+
+/* Sets library->variables. Call it before any of the functions has run. */
+void script_library_record(struct script_vm *vm, struct script_library *library);
 
 /* Frees the functions and, unless `vm` is NULL, releases their handles. */
 void script_library_drop(struct script_vm *vm, struct script_library *library);

@@ -31,11 +31,11 @@ struct script_buffers {
 /* A Lua thread for runs that may be suspended. The main thread stays free, because the VM itself uses its stack. */
 struct script_thread {
     lua_State *L;
-    int anchor;              /* registry reference of `L` */
-    int lists[2];            /* registry references that hold KEYS and ARGV while the run is suspended */
-    struct link link;        /* in script_vm.idle_threads */
-    struct buf cjson_before; /* the settings of cjson when the run began */
-    struct buf cjson_own; /* while the run is suspended: its settings, if it has changed them; else empty */
+    int anchor;       /* registry reference of `L` */
+    int lists[2];     /* registry references that hold KEYS and ARGV while the run is suspended */
+    struct link link; /* in script_vm.idle_threads */
+    struct buf
+        cjson_own; /* while the run is suspended: the settings of cjson, if it has changed them; else empty */
     /* The fields of the VM while the run is suspended. At other times `buffers` has spare ones. */
     struct script_run *run;
     size_t max_bytes;
@@ -63,6 +63,9 @@ struct script_vm {
     int unchecked;   /* instructions since the last call of must_stop */
     uint64_t random; /* the state of math.random if the host supplies none */
     struct script_buffers buffers;
+    struct buf default_settings; /* of cjson */
+    struct buf settings;         /* those that cjson has between runs */
+    uint64_t settings_version;
 };
 
 /* The interpreter that L belongs to. */

@@ -17,13 +17,13 @@
 #include "core/script/lua_bugs.h"
 #include "core/script/lua_compat51.h"
 #include "core/script/lua_internals.h"
-#include "core/script/lua_math.h"
 #include "core/script/lua_messages.h"
 #include "core/script/lua_numbers.h"
 #include "core/script/lua_operators.h"
 #include "core/script/lua_readonly.h"
 #include "core/script/lua_translate.h"
 #include "core/script/script_lua.h"
+#include "core/script/script_variables.h"
 
 enum { VM_REPLY_KEEP_BYTES = 64 * 1024, VM_GARBAGE_KEEP_BYTES = 128 * 1024, VM_ERROR_QUOTE_MAX = 100 };
 enum { VM_HOOK_INTERVAL = 100 }; /* in instructions */
@@ -107,7 +107,7 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     struct script_vm *vm = mem_zalloc(sizeof *vm);
     vm->host = *host;
     link_init_head(&vm->idle_threads);
-    vm->random = lua_math_random_state(0);
+    vm->random = SCRIPT_RANDOM_FIRST;
     if (!host->random)
         vm->host.random = &vm->random;
     vm->max_bytes = memory_max_bytes;
@@ -124,6 +124,8 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     vm->no_fields = lua_readonly_hash_part(vm->L, -1);
     lua_pop(vm->L, 1);
     script_lua_open(vm, version);
+    lib_cjson_get_settings(vm->L, &vm->default_settings);
+    lib_cjson_get_settings(vm->L, &vm->settings);
     lua_pushcfunction(vm->L, vm_on_error);
     vm->on_error = luaL_ref(vm->L, LUA_REGISTRYINDEX);
     lua_sethook(vm->L, vm_hook, LUA_MASKCOUNT, VM_HOOK_INTERVAL);
@@ -143,7 +145,6 @@ static void vm_free_idle_threads(struct script_vm *vm) {
         for (size_t i = 0; i < COUNT_OF(thread->lists); i++)
             luaL_unref(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
         vm_deinit_buffers(&thread->buffers);
-        buf_deinit(&thread->cjson_before);
         buf_deinit(&thread->cjson_own);
         mem_free(thread);
     }
@@ -158,11 +159,15 @@ void script_vm_free(struct script_vm *vm) {
     vm_free_idle_threads(vm);
     lua_close(vm->L);
     vm_deinit_buffers(&vm->buffers);
+    buf_deinit(&vm->default_settings);
+    buf_deinit(&vm->settings);
     mem_free(vm);
 }
 
-uint64_t script_vm_random_state(unsigned stream) {
-    return lua_math_random_state(stream);
+void script_vm_move(struct script_vm *vm, const struct script_host *host, size_t memory_max_bytes) {
+    must(vm->run == NULL && vm->suspended_count == 0);
+    vm->host = *host;
+    vm->max_bytes = memory_max_bytes;
 }
 
 size_t script_vm_used_bytes(const struct script_vm *vm) {
@@ -254,6 +259,37 @@ static void vm_set_global(const struct script_vm *vm, lua_State *L, const char *
     lua_pop(L, 1);
 }
 
+/* ---- what a run leaves behind ---- */
+
+static void vm_apply_settings(struct script_vm *vm, const struct script_run *run) {
+    if (LIKELY(vm->settings_version == run->settings_version))
+        return;
+    vm->settings_version = run->settings_version;
+    vm->settings.len = 0;
+    buf_put_bytes(&vm->settings, run->settings.len != 0 ? run->settings : buf_bytes(&vm->default_settings));
+    lib_cjson_set_settings(vm->L, &vm->settings);
+}
+
+/* If the current run has changed the settings of cjson, moves them out of the VM and into the empty `own_out` (I1). */
+static void vm_take_settings(struct script_vm *vm, struct buf *own_out) {
+    if (vm->run->keeps_settings || LIKELY(lib_cjson_has_settings(vm->L, &vm->settings)))
+        return;
+    lib_cjson_get_settings(vm->L, own_out);
+    lib_cjson_set_settings(vm->L, &vm->settings);
+}
+
+static bool vm_has_changed_variables(const struct script_run *run) {
+    return run->image != NULL && !script_variables_are_unchanged(run->image);
+}
+
+static void vm_find_changes(struct script_vm *vm, struct script_run *run) {
+    run->has_changed_variables = vm_has_changed_variables(run);
+    vm_take_settings(vm, &run->new_settings);
+    bool has_changed = run->has_changed_variables || run->new_settings.len != 0;
+    if (UNLIKELY(has_changed) && run->is_attempt && run->stop == SCRIPT_RUNNING)
+        run->stop = SCRIPT_NEEDS_RETRY;
+}
+
 /* ---- suspended runs ---- */
 
 static const char *const vm_list_names[] = {"KEYS", "ARGV"};
@@ -272,10 +308,7 @@ static struct script_thread *vm_new_thread(const struct script_vm *vm) {
 
 static struct script_thread *vm_take_thread(struct script_vm *vm) {
     struct script_thread *thread = LINK_POP(struct script_thread, &vm->idle_threads, link);
-    if (thread == NULL)
-        thread = vm_new_thread(vm);
-    lib_cjson_get_settings(vm->L, &thread->cjson_before);
-    return thread;
+    return thread != NULL ? thread : vm_new_thread(vm);
 }
 
 static void vm_swap_buffers(struct script_vm *vm, struct script_thread *thread) {
@@ -289,7 +322,7 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
     must(thread != NULL);
     void *ctx;
     if (vm->used_bytes > vm->limit_bytes / 4 || lib_get_allocator_real(vm->L, &ctx) != vm_allocate ||
-        lua_gc(vm->L, LUA_GCISRUNNING) != 1)
+        lua_gc(vm->L, LUA_GCISRUNNING) != 1 || vm_has_changed_variables(vm->run))
         return NULL;
     vm->is_limited = false;
     lua_rawgeti(vm->L, LUA_REGISTRYINDEX, vm->globals);
@@ -298,10 +331,7 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
         lua_rawseti(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
     }
     lua_pop(vm->L, 1);
-    if (UNLIKELY(!lib_cjson_has_settings(vm->L, &thread->cjson_before))) { /* I1 */
-        lib_cjson_get_settings(vm->L, &thread->cjson_own);
-        lib_cjson_set_settings(vm->L, &thread->cjson_before);
-    }
+    vm_take_settings(vm, &thread->cjson_own);
     thread->run = vm->run;
     thread->max_bytes = vm->max_bytes;
     vm_swap_buffers(vm, thread);
@@ -312,7 +342,7 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
     return thread;
 }
 
-bool script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
+void script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
     must(!vm->run); /* I1 */
     for (size_t i = 0; i < COUNT_OF(thread->lists) && !thread->run->is_function; i++) {
         lua_rawgeti(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
@@ -320,8 +350,7 @@ bool script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
         lua_pushboolean(vm->L, false);
         lua_rawseti(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
     }
-    bool has_same_settings = lib_cjson_has_settings(vm->L, &thread->cjson_before);
-    if (UNLIKELY(thread->cjson_own.len != 0) && has_same_settings)
+    if (UNLIKELY(thread->cjson_own.len != 0))
         lib_cjson_set_settings(vm->L, &thread->cjson_own);
     thread->cjson_own.len = 0;
     vm->suspended_count--;
@@ -331,7 +360,6 @@ bool script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
     vm->max_bytes = thread->max_bytes;
     vm_swap_buffers(vm, thread);
     vm->is_limited = true;
-    return has_same_settings;
 }
 
 /* ---- running ---- */
@@ -362,11 +390,18 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     run->has_written = false;
     run->is_due = false;
     run->stop = SCRIPT_RUNNING;
+    run->image = NULL;
+    run->new_settings = (struct buf){0};
     vm->run = run;
+    vm_apply_settings(vm, run);
 
     size_t held_bytes = vm->used_bytes;
     vm->limit_bytes = vm->max_bytes;
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->on_error);
+    if (run->variables != 0) { /* the stack keeps the image if the library is dropped during the run */
+        lua_rawgeti(L, LUA_REGISTRYINDEX, run->variables);
+        run->image = lua_touserdata(L, -1);
+    }
     lua_rawgeti(L, LUA_REGISTRYINDEX, function);
     vm_push_list(L, key_count, keys);
     if (!run->is_function)
@@ -381,6 +416,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     vm->is_limited = true;
     int status = lua_pcall(L, run->is_function ? 2 : 0, 1, 1);
     vm->is_limited = false;
+    vm_find_changes(vm, run);
     if (LIKELY(run->stop == SCRIPT_RUNNING && status == 0)) {
         script_lua_reply(vm, L, run->x->out);
     } else if (run->stop != SCRIPT_NEEDS_RETRY) {

@@ -29,11 +29,18 @@
 struct script_vm;
 struct script_run;
 struct script_thread;
+struct script_variables;
 
 enum {
     SCRIPT_PROTO = 2,                  /* RESP version of replies until redis.setresp */
     SCRIPT_HOOK_INSTRUCTIONS = 100000, /* the most instructions between two calls of must_stop */
 };
+
+/* The parts of a state of math.random, and its value on a new Redis server. */
+static constexpr uint64_t SCRIPT_RANDOM_BITS = (UINT64_C(1) << 48) - 1;
+static constexpr uint64_t SCRIPT_RANDOM_IS_SEEDED = UINT64_C(1) << 62; /* it stems from math.randomseed */
+static constexpr uint64_t SCRIPT_RANDOM_IS_SET = UINT64_C(1) << 63;    /* so that no state is 0 */
+static constexpr uint64_t SCRIPT_RANDOM_FIRST = SCRIPT_RANDOM_IS_SET | 0x1234ABCD330E;
 
 /* Flags from a script's shebang line or from redis.register_function. */
 enum script_flag {
@@ -49,7 +56,7 @@ enum script_flag {
 enum script_stop {
     SCRIPT_RUNNING,
     SCRIPT_KILLED,      /* must_stop returned true */
-    SCRIPT_NEEDS_RETRY, /* the host must start the script again; see script_host.call */
+    SCRIPT_NEEDS_RETRY, /* the host must start the script again; see script_host.call and script_run.is_attempt */
 };
 
 /* One execution of a script or function. The caller owns it and sets the first group of fields. */
@@ -61,6 +68,13 @@ struct script_run {
     bool is_read_only;  /* commands that write are refused */
     size_t spare_bytes; /* what this run may use beyond the VM's memory limit */
     bool may_suspend;   /* the host may call script_vm_suspend */
+    /* The run may be rolled back, which the VM cannot do. So if it changes the variables or the settings, it ends with
+     * SCRIPT_NEEDS_RETRY, unless it has been killed. */
+    bool is_attempt;
+    int variables;         /* script_library.variables, to be compared after the run; 0: none */
+    struct bytes settings; /* of cjson: the new_settings of an earlier run in any VM; empty: the defaults */
+    uint64_t settings_version; /* differs whenever `settings` does; 0 for the defaults */
+    bool keeps_settings;       /* the script is known not to change them */
 
     /* script_vm_run initializes the remaining fields. */
     int db;           /* the script's current database, which SELECT changes */
@@ -69,12 +83,17 @@ struct script_run {
     bool has_written; /* set by the host after a write command */
     bool is_due;      /* set by the host after slow commands: call must_stop now */
     enum script_stop stop;
+    const struct script_variables *image; /* what `variables` names */
+    bool has_changed_variables;
+    struct buf
+        new_settings; /* given to the caller if the run has changed them; else empty. The VM does not keep them. */
 };
 
 /* The callbacks through which a script reaches the server. Each gets `ctx` as its first argument. */
 struct script_host {
     void *ctx;
-    uint64_t *random; /* state of math.random, which may outlive the VM; NULL: the VM has its own */
+    uint64_t *random;                   /* state of math.random; NULL: the VM has its own */
+    uint64_t (*take_random)(void *ctx); /* gives the state to continue from while *random is 0 */
     /* Runs a command whose name, arity and script permission were checked. Appends exactly one reply in
      * run->proto and updates run->db. Returns false if the script must be started again; the run then
      * aborts with SCRIPT_NEEDS_RETRY. */
@@ -105,12 +124,12 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
 void script_vm_free(struct script_vm *vm);
 
 /* Changes memory_max_bytes, and makes sure that half of it is free for the next run. Returns false if the VM keeps too
- * much for that, in compiled code or the variables of libraries. The caller then replaces the VM. Does nothing while a
+ * much for that, in compiled code or the constants of libraries. The caller then replaces the VM. Does nothing while a
  * script runs. */
 bool script_vm_set_limit(struct script_vm *vm, size_t memory_max_bytes) ATTR_MUST_USE;
 
-/* An initial value for script_host.random. The sequences of streams 0 to 255 do not overlap. */
-uint64_t script_vm_random_state(unsigned stream);
+/* Gives an idle VM another host, which must have `random`, and another memory_max_bytes, however much it keeps. */
+void script_vm_move(struct script_vm *vm, const struct script_host *host, size_t memory_max_bytes);
 
 /* Compiles source from which the shebang was removed. Returns a function handle, or 0 after appending Lua's
  * message to `error`. */
@@ -125,13 +144,12 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
                    const struct bytes *keys, int arg_count, const struct bytes *args);
 
 /* From inside host.call: makes the VM free for other runs, and gives what script_vm_resume needs. Returns NULL if that
- * is not possible, because the VM holds much memory, or Lua is in the middle of a collection or a pinned call
- * (lua_stack.h). */
+ * is not possible, because the run has changed the variables, the VM holds much memory, or Lua is in the middle of a
+ * collection or a pinned call (lua_stack.h). */
 struct script_thread *script_vm_suspend(struct script_vm *vm);
 
-/* Takes the thread and makes its run the current one again. No other script may be running. Returns false if the run
- * must be started again, because another one has changed the settings of cjson. */
-bool script_vm_resume(struct script_vm *vm, struct script_thread *thread) ATTR_MUST_USE;
+/* Takes the thread and makes its run the current one again. No other script may be running. */
+void script_vm_resume(struct script_vm *vm, struct script_thread *thread);
 
 /* Frees large leftovers of finished runs, which Lua would collect only when a later run allocates as much again. Call
  * periodically, between runs. `vm` may be NULL. */

@@ -95,7 +95,7 @@ struct shard {
     struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
     struct nested_memory *nested_memory;    /* what the running script or EXEC may add, or NULL */
     struct shard *stopped_by; /* the coordinator of the global transaction that holds the baton, or NULL */
-    uint64_t script_random;   /* state of math.random, for scripts and functions */
+    uint64_t script_random;   /* math.random of the running request (script_state.h); 0: not used */
     struct link retries;      /* requests to start again (txn_retry.h) */
     struct link postponed_retries; /* retries that wait for the end of a pause */
     const struct request *current; /* the request that is running, for handlers that answer later */

@@ -18,7 +18,9 @@
  *
  * The scripts of a shard share one interpreter, and its functions another. A run starts with at least half of
  * script-memory-limit free. To ensure that, an interpreter that keeps more than a quarter after a collection is
- * replaced. Scripts and libraries stay loaded, but the variables of libraries start again.
+ * replaced. Nothing is lost by that, because these interpreters hold no state: **a run that changes what later runs
+ * see of Lua is never an attempt.** An attempt that turns out to change a library's variables (functions.h) or the
+ * settings of cjson (script_state.h) fails, and runs again with all shards stopped.
  *
  *   I1  A script without an undo log can reach every key that it uses. nested_call.c asserts this.
  *   I2  An attempt publishes nothing until it commits. Its messages, keyspace events and redis.log lines wait in the
@@ -57,6 +59,8 @@
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/held_usage.h"
 #include "shards/storage/memory/memory_limits.h"
+#include "shards/storage/script_store/function_store.h"
+#include "shards/storage/script_store/script_state.h"
 #include "shards/storage/script_store/script_store.h"
 
 enum {
@@ -260,10 +264,20 @@ static void scripting_refused(void *ctx, const struct command *command, struct b
     stats_record_rejected(ctx, command, error);
 }
 
-struct script_vm *scripting_new_vm(struct shard *shard) {
-    struct script_host host = {
+/* A retry starts from the same state as its attempt. */
+static uint64_t scripting_take_random(void *ctx) {
+    struct shard *shard = ctx;
+    uint64_t random = script_state_take_random(shard->server->script_state, &shard->engine.rng);
+    if (shard->undo != NULL)
+        shard->undo->random.script = random;
+    return random;
+}
+
+static struct script_host scripting_host(struct shard *shard) {
+    return (struct script_host){
         .ctx = shard,
         .random = &shard->script_random,
+        .take_random = scripting_take_random,
         .call = scripting_call,
         .may_call = scripting_may_call,
         .log = scripting_log,
@@ -271,7 +285,16 @@ struct script_vm *scripting_new_vm(struct shard *shard) {
         .is_due = scripting_is_due,
         .refused = scripting_refused,
     };
+}
+
+struct script_vm *scripting_new_vm(struct shard *shard) {
+    struct script_host host = scripting_host(shard);
     return script_vm_new(&host, COMPATIBLE_REDIS_VERSION, scripting_memory_limit(shard->engine.config));
+}
+
+void scripting_move_vm(struct shard *shard, struct script_vm *vm) {
+    struct script_host host = scripting_host(shard);
+    script_vm_move(vm, &host, scripting_memory_limit(shard->engine.config));
 }
 
 struct scripting *scripting_of(struct shard *shard) {
@@ -422,6 +445,42 @@ static bool has_proof(const struct shard *shard, const struct script_text *text)
                             (text->proof == SCRIPT_PROOF_WITHOUT_LINKS && !linked_keys_may_exist(shard)));
 }
 
+bool scripting_is_attempt(const struct exec *x, const struct script_text *text) {
+    return x->undo != NULL || (!x->is_nested && txn_retry_is_possible(x->host) && !has_proof(x->host, text));
+}
+
+/* Runs the script with the server's settings of cjson, and keeps its changes to them. */
+static void scripting_run_in_vm(struct shard *shard, struct script_run *run,
+                                const struct scripting_call *call) {
+    const struct server *server = shard->server;
+    struct script_settings *settings =
+        run->is_function ? &server->script_state->of_functions : &server->script_state->of_scripts;
+    unsigned flushes =
+        atomic_load(run->is_function ? &server->functions->flushes : &server->scripts->flushes);
+    if (settings->flushes == flushes) {
+        run->settings = buf_bytes(&settings->cjson);
+        run->settings_version = settings->version;
+    }
+    run->keeps_settings = call->text != NULL && call->text->proof != SCRIPT_PROOF_NONE;
+    run->is_attempt = run->x->undo != NULL;
+    run->stop = SCRIPT_NEEDS_RETRY;
+    if (LIKELY(call->vm != NULL))
+        script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count,
+                      call->args);
+    if (LIKELY(call->vm != NULL && !run->has_changed_variables && run->new_settings.len == 0))
+        return;
+    if (run->is_attempt) {
+        /* The retry stops all shards. If the run was cut short, it might still have restored the settings. */
+        if (run->stop != SCRIPT_KILLED && !undo_has_failed(run->x->undo))
+            undo_fail(run->x->undo, UNDO_NEEDS_ROOM);
+        buf_deinit(&run->new_settings);
+    } else if (run->new_settings.len != 0) {
+        must(shard_stops_all(shard) || server->shard_count == 1);
+        buf_deinit(&settings->cjson);
+        *settings = (struct script_settings){run->new_settings, settings->version + 1, flushes};
+    }
+}
+
 void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
     if ((shard->slots && !scripting_admit_in_cluster(shard, run)) || !scripting_admit(shard, run))
         return;
@@ -429,8 +488,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     if (!x->is_nested)
         shard_update_clock(shard);
     struct undo undo;
-    bool has_undo =
-        x->undo == NULL && !x->is_nested && txn_retry_is_possible(shard) && !has_proof(shard, call->text);
+    bool has_undo = x->undo == NULL && scripting_is_attempt(x, call->text);
     if (has_undo)
         undo_begin(&undo, x, scripting_subject(shard, run->is_function ? x->argv[1] : run->name));
     if (!x->is_in_exec)
@@ -444,7 +502,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     shard->scripting->run.call = call;
     run->may_suspend = x->undo != NULL && x->undo->borrower != NULL;
     shard->engine.script_fieldsets.bytes_max = scripting_memory_limit(shard->engine.config);
-    script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
+    scripting_run_in_vm(shard, run, call);
     (void)fieldsets_drop_all(fieldsets_of_script(&shard->engine));
     shard->scripting->busy.script = NULL;
     shard->scripting->run.call = NULL;
@@ -459,6 +517,8 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         script_text_note_run(call->text, was_quick);
     if (UNLIKELY(run->stop == SCRIPT_KILLED) && x->undo != NULL)
         x->undo->is_killed = true;
+    if (x->undo == NULL)
+        script_state_return_random(shard->server->script_state, &shard->script_random);
     if (has_undo)
         txn_retry_end_attempt(&undo, call->key_count ? call->keys[0] : BYTES_NONE);
     else if (x->undo != NULL) /* the undo log is that of the surrounding EXEC or borrower */
@@ -474,7 +534,6 @@ static bool scripting_suspend_script(struct shard *shard, struct fiber *fiber, c
     struct script_thread *thread = script_vm_suspend(own.call->vm);
     if (thread == NULL)
         return false;
-    uint64_t library_calls = own.call->library_calls != NULL ? *own.call->library_calls : 0;
     size_t effect_bytes = scripting_effect_bytes(shard, run->x);
     struct engine_fieldsets fieldsets = shard->engine.script_fieldsets;
     shard->engine.script_fieldsets = (struct engine_fieldsets){0};
@@ -484,10 +543,8 @@ static bool scripting_suspend_script(struct shard *shard, struct fiber *fiber, c
     own.effect_bytes_before +=
         scripting_effect_bytes(shard, run->x) - effect_bytes; /* those of other commands */
     scripting->run = own;
-    if (!script_vm_resume(own.call->vm, thread))
-        return false;
-    /* Another call may have changed the variables of the library under this one. */
-    return own.call->library_calls == NULL || *own.call->library_calls == library_calls;
+    script_vm_resume(own.call->vm, thread);
+    return true;
 }
 
 bool scripting_suspend(struct shard *shard, struct fiber *fiber) {
@@ -515,6 +572,11 @@ static const struct script_text *scripting_find(struct shard *shard, const struc
     return entry ? entry->text : NULL;
 }
 
+/* True if the script's random numbers may be expected to follow those of the script before it. */
+static bool scripting_follows_seed(const struct shard *shard, const struct script_text *text) {
+    return text->may_seed || (text->may_draw && atomic_load(&shard->server->script_state->random.is_seeded));
+}
+
 struct scripting_plan scripting_plan(struct shard *shard, const struct command *command, int argc,
                                      const struct bytes *argv) {
     struct scripting_plan plan = {0};
@@ -529,11 +591,12 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
     const struct script_text *text = is_function ? NULL : scripting_find(shard, command, argv);
     plan.is_missing = text == NULL && command_has(command, TRAIT_SCRIPT_SHA);
     plan.has_undo_log = is_function || (text != NULL && text->proof == SCRIPT_PROOF_NONE);
+    plan.needs_all_shards = is_function && functions_has_state(shard, argv[1]);
     plan.may_be_long = text != NULL && !script_text_is_quick(text);
     if (text == NULL) /* an unknown script fails, unless it is loaded before it runs */
         plan.retry_subject = scripting_subject(shard, argv[1]);
     else if ((text->proof == SCRIPT_PROOF_WITHOUT_LINKS && !linked_keys_rely(shard)) ||
-             !has_proof(shard, text))
+             !has_proof(shard, text) || scripting_follows_seed(shard, text))
         plan.retry_subject = scripting_subject(shard, bytes_of(text->sha, SHA1_HEX_BYTES));
     return plan;
 }

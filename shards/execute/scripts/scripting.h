@@ -50,18 +50,22 @@ size_t scripting_reply_limit(const struct resp_client *client);
 /* Gives a new VM whose redis.call runs on this shard. */
 struct script_vm *scripting_new_vm(struct shard *shard);
 
+/* Lets an idle VM of any shard run on this one, with the present script-memory-limit. */
+void scripting_move_vm(struct shard *shard, struct script_vm *vm);
+
+/* True if the script, or with NULL a function, would run under an undo log if this command called it. */
+bool scripting_is_attempt(const struct exec *x, const struct script_text *text);
+
 /* What to run, and with which KEYS and ARGV. All pointers are borrowed. */
 struct scripting_call {
-    struct script_vm *vm;
-    int function; /* in `vm` */
+    struct script_vm *vm; /* NULL: the call needs all shards, so its attempt fails at once */
+    int function;         /* in `vm` */
     int key_count;
     const struct bytes *keys;
     int arg_count;
     const struct bytes *args;
     struct bytes source;      /* of the script, or of the function's library */
     struct script_text *text; /* NULL: a function */
-    /* For a function: counts the calls of its library on this shard. Else NULL. */
-    const uint64_t *library_calls;
 };
 
 /* Parses `<command> <name> <numkeys> key ... arg ...`. Returns false after writing an error if numkeys is invalid;
@@ -77,14 +81,15 @@ bool scripting_suspend(struct shard *shard, struct fiber *fiber);
 
 /* What routing needs to know about a command. All zero if it is not a script, or unless txn_retry_is_possible. */
 struct scripting_plan {
-    /* If the script may need a retry, the number that identifies it in escalations.h; else 0. The connection's later
-     * commands must wait for such a script. */
+    /* If the script may need a retry, or continues a seeded math.random, the number that identifies it in
+     * escalations.h; else 0. The connection's later commands must wait for such a script. */
     uint64_t retry_subject;
     struct bytes first_key; /* empty if the script declares no keys */
     bool may_be_long;       /* the script is not known to be fast */
     bool
         has_undo_log; /* the script is certain to run with one, so it may be tried without its declared keys */
-    bool is_missing;  /* EVALSHA or SCRIPT EXISTS of a script that is not loaded */
+    bool needs_all_shards; /* a function of a library with state (functions.h) */
+    bool is_missing;       /* EVALSHA or SCRIPT EXISTS of a script that is not loaded */
 };
 
 struct scripting_plan scripting_plan(struct shard *shard, const struct command *command, int argc,

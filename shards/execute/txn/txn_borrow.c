@@ -14,8 +14,7 @@
  *       transaction that has all its shard locks never waits for the baton of a shard that runs a borrower.
  *
  * Subscribers are not borrowed. They are counted without a lock, and again when the borrower takes its place; if the
- * number has changed, it is retried. The functions of a library share its variables, so a coordinator has one
- * borrower with functions at a time. A script cannot be suspended while it is busy, inside a finalizer or an
+ * number has changed, it is retried. A script cannot be suspended while it is busy, inside a finalizer or an
  * operator's metamethod, or while its VM holds a quarter of script-memory-limit. It is then retried with the keys
  * that it has named so far. Any shard lock recalls all loans of its shard, so frequent calls of SCAN or DBSIZE
  * repeat some scripts. */
@@ -47,6 +46,7 @@
 #include "shards/runtime/yield.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/script_store/function_store.h"
+#include "shards/storage/script_store/script_state.h"
 
 enum {
     BORROW_RETURNS_MAX = 16,    /* recalls of unused loans that an attempt puts up with */
@@ -58,7 +58,7 @@ enum {
 struct borrow_rules {
     uint64_t config_version, users_version;
     uint64_t view_sequence;
-    uint64_t dropped_libraries;
+    uint64_t dropped_libraries, settings_version;
     unsigned log_format;
     bool has_aof, is_replica;
 };
@@ -95,12 +95,11 @@ struct txn_borrow {
     uint64_t ticks;         /* of running */
     unsigned checked_count; /* of loans, at the last txn_borrow_check */
     bool is_started;        /* it has a fiber or has had one */
-    bool calls_function;
-    bool has_begun;      /* the handler has been called */
-    bool has_fixed_time; /* I4 */
-    bool knows_time;     /* it has called TIME */
-    bool puts_off;       /* it runs on despite recalls, to name its keys for a retry with lent keys */
-    bool is_blameless;   /* the failure does not count towards TXN_RETRY_COUNT_MAX */
+    bool has_begun;         /* the handler has been called */
+    bool has_fixed_time;    /* I4 */
+    bool knows_time;        /* it has called TIME */
+    bool puts_off;          /* it runs on despite recalls, to name its keys for a retry with lent keys */
+    bool is_blameless;      /* the failure does not count towards TXN_RETRY_COUNT_MAX */
 };
 
 void txn_borrow_init(struct txn_borrowers *all) {
@@ -127,10 +126,13 @@ void txn_borrow_deinit(struct txn_borrowers *all) {
 /* ---- the context ---- */
 
 static struct borrow_rules borrow_rules_of(const struct shard *shard) {
+    const struct script_state *scripts = shard->server->script_state;
     return (struct borrow_rules){.config_version = shard->borrowers->config_version,
                                  .users_version = shard->host.users->version,
                                  .view_sequence = shard->slots != NULL ? shard->slots->sequence : 0,
                                  .dropped_libraries = atomic_load(&shard->server->functions->drops),
+                                 .settings_version =
+                                     scripts->of_scripts.version + scripts->of_functions.version,
                                  .log_format = effect_log_format(shard),
                                  .has_aof = shard->engine.effects_on,
                                  .is_replica = shard->engine.is_replica};
@@ -140,8 +142,8 @@ static bool borrow_has_same_rules(const struct txn_borrow *b) {
     const struct borrow_rules now = borrow_rules_of(b->shard), *then = &b->rules;
     return now.config_version == then->config_version && now.users_version == then->users_version &&
            now.view_sequence == then->view_sequence && now.dropped_libraries == then->dropped_libraries &&
-           now.log_format == then->log_format && now.has_aof == then->has_aof &&
-           now.is_replica == then->is_replica;
+           now.settings_version == then->settings_version && now.log_format == then->log_format &&
+           now.has_aof == then->has_aof && now.is_replica == then->is_replica;
 }
 
 static void borrow_swap_context(struct txn_borrow *b) {
@@ -515,16 +517,12 @@ static void borrow_on_change(struct shard *shard, void *ctx) {
         link_push_back(&shard->borrowers->ready, &b->link);
 }
 
-/* Makes waiting borrowers ready, as far as the limits allow. The functions of a library share its variables, so a
- * coordinator has only one borrower that calls any. */
+/* Makes waiting borrowers ready, as far as the limit allows. */
 static void borrow_admit(struct txn_borrowers *all) {
     LINK_FOR_EACH_SAFE (struct txn_borrow, b, &all->starting, link) {
         if (all->active_count == TXN_BORROW_ACTIVE_MAX)
             return;
-        if (b->calls_function && all->has_function)
-            continue;
         all->active_count++;
-        all->has_function |= b->calls_function;
         link_remove(&b->link);
         link_push_back(&all->ready, &b->link);
     }
@@ -534,13 +532,6 @@ static void borrow_enqueue(void *ctx) {
     struct txn_borrow *b = ctx;
     link_push_back(&b->shard->borrowers->starting, &b->link);
     borrow_admit(b->shard->borrowers);
-}
-
-static bool borrow_calls_function(const struct request *r) {
-    bool is_found = command_has(r->command, TRAIT_CALLS_FUNCTION);
-    for (unsigned i = 0; r->multi != NULL && i < r->multi->count; i++)
-        is_found |= command_has(r->multi->items[i].command, TRAIT_CALLS_FUNCTION);
-    return is_found;
 }
 
 static uint64_t borrow_next_age(struct shard *shard) {
@@ -557,7 +548,6 @@ void txn_borrow_begin(struct shard *shard, const struct request *r, struct txn_b
     b->shard = shard;
     b->options = options;
     b->rules = borrow_rules_of(shard); /* I3 */
-    b->calls_function = borrow_calls_function(r);
     b->known_keys = needs->keys;
     b->context.random = needs->random;
     needs->keys = (struct buf){0};
@@ -597,8 +587,6 @@ static void borrow_start(struct txn_borrow *b) {
     exec_init_work(&context->work);
     if (context->random.commands.state[0] == 0)
         rng_init(&context->random.commands, rng_next(&shard->engine.rng));
-    if (context->random.script == 0)
-        context->random.script = rng_next(&shard->engine.rng) | 1;
 }
 
 /* Runs a borrower until it waits or its handler returns. */
@@ -622,7 +610,6 @@ static void borrow_run(struct txn_borrow *b) {
     if (b->fiber != NULL)
         DYNARRAY_PUSH(&all->idle_fibers, b->fiber);
     all->active_count--;
-    all->has_function &= !b->calls_function;
     link_remove(&b->link); /* a busy script may have got a notice */
     turn_learn(shard, &b->placed.request, b->ticks);
     borrow_conclude(b);

@@ -40,7 +40,6 @@ struct txn_borrowers {
     struct link starting;  /* borrowers without a fiber */
     struct link ready;     /* borrowers that can continue */
     unsigned active_count; /* borrowers with a fiber */
-    bool has_function;     /* one of those calls a function */
     uint64_t last_age;
     uint64_t config_version; /* counts the configurations that the shard has had */
     int64_t told_us;         /* the latest time that told_times.h needs from a request that does not borrow */

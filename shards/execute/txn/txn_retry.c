@@ -28,6 +28,7 @@
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_pop.h"
+#include "shards/execute/txn/watch.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/client_pause.h"
@@ -38,6 +39,7 @@
 #include "shards/request/stats/monitor.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/script_store/script_state.h"
 
 /* ---- where the attempt ran ---- */
 
@@ -71,10 +73,8 @@ void txn_retry_swap_random(struct shard *shard, struct shard_random *random) {
         random->commands = shard->engine.rng;
         shard->engine.rng = given.commands;
     }
-    if (given.script != 0) {
-        random->script = shard->script_random;
-        shard->script_random = given.script;
-    }
+    random->script = shard->script_random;
+    shard->script_random = given.script;
 }
 
 /* Gives the retry the random numbers that the attempt has drawn, and lets the shard continue with others. With new
@@ -86,10 +86,10 @@ static void pass_on_random(struct shard *shard, const struct shard_random *befor
         shard->next_retry->random.commands = before->commands;
         rng_init(rng, rng_next(rng));
     }
-    if (shard->script_random != before->script) {
-        shard->next_retry->random.script = before->script;
-        shard->script_random = rng_next(rng) | 1;
-    }
+    shard->script_random = 0;
+    shard->next_retry->random.script = before->script;
+    if (shard->next_retry->method == RETRY_AS_PLANNED) /* such a retry is given nothing */
+        script_state_return_random(shard->server->script_state, &shard->next_retry->random.script);
 }
 
 /* Rolls back a failed attempt and notes what its retry needs. */
@@ -109,6 +109,8 @@ static void roll_back(struct undo *undo, struct bytes key) {
 }
 
 static void tell_observers(struct shard *shard, bool is_kept) {
+    if (UNLIKELY(shard->watch->held.count != 0))
+        watch_end_attempt(shard, is_kept);
     if (UNLIKELY(shard->tracking->held.len != 0))
         tracking_end_attempt(shard, is_kept);
     if (UNLIKELY(shard->engine.indexes.catalog != NULL)) {
@@ -126,6 +128,7 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key) {
         notify_release_held(undo);
     else
         roll_back(undo, key);
+    script_state_return_random(shard->server->script_state, &shard->script_random);
     undo_end(undo);
     tell_observers(shard, is_kept);
     monitor_flush(shard);

@@ -6,6 +6,7 @@
  *                                                 it needs a locked key        on its owner, under the shard lock
  *   a borrower                                    a used key is recalled       as a borrower; then on lent keys
  *   either of these                               it needs all keys            as a global transaction
+ *                                                 it changes state in Lua      as a global transaction
  *   a SORT with patterns, on its keys             it needs another key         as a borrower
  *   a command with linked keys (linked_keys.h)    it needs one elsewhere       with those keys lent too
  *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
@@ -13,7 +14,7 @@
  *   a write that waits unordered (lock_wait.h)    it cannot take a place       on its owner, waiting in order
  *   a long read (incremental.c)                   its value has changed        on its owner
  *
- * After TXN_RETRY_COUNT_MAX failures of the first seven kinds, the request stops all shards, which cannot fail.
+ * After TXN_RETRY_COUNT_MAX failures of the first eight kinds, the request stops all shards, which cannot fail.
  *
  * A failed attempt changes nothing. Its connection must not route a later command until the request has a reply. A
  * retry has a new place in the serial order, so it waits like a new command while writes are paused. The caller holds
@@ -79,7 +80,7 @@ void txn_retry_add_key(struct shard *shard, const struct exec *x, const struct k
 void txn_retry_put_key(struct buf *packed, const struct key_ref *key);
 void txn_retry_list_keys(const struct buf *packed, const struct server *server, struct key_list *keys);
 
-/* Exchanges the shard's random number generators with those in `random` that are not all zero. */
+/* Exchanges the shard's random number generators with those in `random`; that of commands unless it is all zero. */
 void txn_retry_swap_random(struct shard *shard, struct shard_random *random);
 
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */

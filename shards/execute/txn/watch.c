@@ -26,10 +26,11 @@ struct watch_entry {
 
 struct watched_key {
     struct hashtable_node node;
-    struct link in_db; /* in watch.keys_by_db */
-    uint64_t hash;     /* of the name */
-    struct link clean; /* struct watch_entry */
-    size_t watcher_count;
+    struct link in_db;    /* in watch.keys_by_db */
+    uint64_t hash;        /* of the name */
+    struct link clean;    /* struct watch_entry */
+    size_t watcher_count; /* watch.held counts as one */
+    bool is_held;
     int db;
     uint32_t len;
     char name[];
@@ -69,6 +70,7 @@ void watch_deinit(struct watch *watch) {
         next = hashtable_next(&watch->keys, n);
         mem_free(CONTAINER_OF(n, struct watched_key, node));
     }
+    DYNARRAY_DEINIT(&watch->held);
     hashtable_deinit(&watch->entries);
     hashtable_deinit(&watch->keys);
     link_groups_deinit(&watch->keys_by_db);
@@ -122,6 +124,16 @@ bool watch_is_clean(const struct shard *shard, const struct conn *client, int db
     return !entry || watch_entry_is_clean(shard, entry);
 }
 
+static void watch_release(struct shard *shard, struct watched_key *watched) {
+    struct watch *watch = shard->watch;
+    if (--watched->watcher_count != 0) /* I1 */
+        return;
+    hashtable_remove(&watch->keys, &watched->node);
+    link_groups_remove(&watch->keys_by_db, &watched->in_db);
+    mem_free(watched);
+    shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
+}
+
 bool watch_take(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash) {
     struct watch *watch = shard->watch;
     struct watched_key *watched = watch_lookup(watch, db, key, hash);
@@ -132,20 +144,36 @@ bool watch_take(struct shard *shard, const struct conn *client, int db, struct b
     link_remove(&entry->clean);
     hashtable_remove(&watch->entries, &entry->node);
     mem_free(entry);
-    if (--watched->watcher_count == 0) { /* I1 */
-        hashtable_remove(&watch->keys, &watched->node);
-        link_groups_remove(&watch->keys_by_db, &watched->in_db);
-        mem_free(watched);
-        shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
-    }
+    watch_release(shard, watched);
     return is_clean;
+}
+
+static void watch_mark_dirty(struct watched_key *watched) {
+    LINK_FOR_EACH_SAFE (struct watch_entry, entry, &watched->clean, clean)
+        link_remove(&entry->clean);
 }
 
 void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
     struct watched_key *watched = watch_lookup(shard->watch, db, key, hash);
-    if (watched)
-        LINK_FOR_EACH_SAFE (struct watch_entry, entry, &watched->clean, clean)
-            link_remove(&entry->clean);
+    if (watched == NULL)
+        return;
+    if (shard->undo == NULL) {
+        watch_mark_dirty(watched);
+    } else if (!watched->is_held) {
+        watched->is_held = true;
+        watched->watcher_count++;
+        DYNARRAY_PUSH(&shard->watch->held, watched);
+    }
+}
+
+void watch_end_attempt(struct shard *shard, bool is_kept) {
+    while (shard->watch->held.count != 0) {
+        struct watched_key *watched = DYNARRAY_POP(&shard->watch->held);
+        watched->is_held = false;
+        if (is_kept)
+            watch_mark_dirty(watched);
+        watch_release(shard, watched);
+    }
 }
 
 void watch_note_replaced(struct shard *shard, int db) {

@@ -16,6 +16,7 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/base/dynarray.h"
 #include "core/ds/link_groups.h"
 
 struct key_list;
@@ -24,11 +25,12 @@ struct conn;
 struct shard;
 
 struct watch {
-    struct hashtable keys;         /* struct watched_key */
-    struct hashtable entries;      /* struct watch_entry, by key and client */
-    struct link_groups keys_by_db; /* the watched keys of each database */
-    bool is_observing;             /* see shard_observe_changes */
-    unsigned watching_clients;     /* this shard's connections that watch any key, for INFO */
+    struct hashtable keys;                      /* struct watched_key */
+    struct hashtable entries;                   /* struct watch_entry, by key and client */
+    struct link_groups keys_by_db;              /* the watched keys of each database */
+    struct DYNARRAY(struct watched_key *) held; /* the keys that the running attempt has changed */
+    bool is_observing;                          /* see shard_observe_changes */
+    unsigned watching_clients;                  /* this shard's connections that watch any key, for INFO */
 };
 
 void watch_deinit(struct watch *watch);
@@ -43,8 +45,11 @@ bool watch_is_clean(const struct shard *shard, const struct conn *client, int db
 /* Stops watching a key. Returns false if it has changed or expired since watch_add. */
 bool watch_take(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash);
 
-/* Marks the watchers of a created, modified or deleted key dirty. */
+/* Marks the watchers of a created, modified or deleted key dirty. In an attempt, that waits for its end. */
 void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);
+
+/* Applies the changes of the attempt that has just ended, or forgets them if it has been rolled back. */
+void watch_end_attempt(struct shard *shard, bool is_kept);
 
 /* Marks the watchers of the keys of a flushed or swapped database dirty, unless their key exists neither before nor
  * after. */

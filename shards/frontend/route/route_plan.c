@@ -154,6 +154,7 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         return;
     struct scripting_plan script = scripting_plan(shard, r->command, r->argc, r->argv);
     r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
+    needs->all_shards |= script.needs_all_shards;
     if (script.retry_subject == 0)
         return;
     add_escalations(shard, p, script.retry_subject, script.first_key);
@@ -249,6 +250,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
             subject = MAX_OF((uint64_t)SUBJECT_NO_SCRIPT, subject);
         struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
         r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
+        needs->all_shards |= script.needs_all_shards;
         subject = MAX_OF(script.retry_subject, subject);
         if (item->command->scope != SCOPE_CONN) {
             uint64_t of_patterns = add_patterns(p, item->command, item->argc, item->argv);

@@ -2,9 +2,7 @@
  *
  *   I1  `keys` holds each key once, with its value before the script's first write to it (none: it did not exist).
  *   I2  The script only appends to the effects, so a rollback truncates them. Earlier effects may be flushed
- *       meanwhile (undo_shift_effects).
- *
- * WATCH entries stay dirty after a rollback, which at worst aborts an EXEC unnecessarily. */
+ *       meanwhile (undo_shift_effects). */
 #include "shards/request/inflight/undo_log.h"
 
 #include "core/base/mem.h"

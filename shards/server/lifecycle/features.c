@@ -111,6 +111,7 @@
 #include "shards/storage/recovery/reload.h"
 #include "shards/storage/recovery/warm.h"
 #include "shards/storage/script_store/function_store.h"
+#include "shards/storage/script_store/script_state.h"
 #include "shards/storage/script_store/script_store.h"
 
 struct shard_block {

@@ -109,7 +109,6 @@ struct shard *shard_new(struct server *server, unsigned index) {
     shard->inbox = inbox_new(server->shard_count);
     sequencer_init(&shard->sequencer, shard->inbox, &server->stamp_clock);
     baton_init(&shard->baton);
-    shard->script_random = script_vm_random_state(index);
     engine_init(&shard->engine, server->snapshot, server->hash_seed, index, server->shard_count,
                 server->handlers);
     shard->engine.functions = server->functions;

@@ -31,6 +31,8 @@ void function_library_release(struct function_library *library) {
     if (atomic_fetch_sub_explicit(&library->refs, 1, memory_order_acq_rel) != 1)
         return;
     script_library_drop(NULL, &library->compiled);
+    script_library_drop(NULL, &library->own.compiled);
+    script_vm_free(library->own.vm);
     mem_free(library);
 }
 
@@ -286,6 +288,20 @@ struct function_library *function_store_find(struct function_store *store, struc
     return library;
 }
 
+void function_store_note_state(struct function_store *store, struct function_library *library) {
+    if (!atomic_exchange(&library->has_state, true))
+        atomic_fetch_add(&store->drops, 1);
+}
+
+size_t function_store_vm_bytes(struct function_store *store) {
+    size_t bytes = 0;
+    pthread_mutex_lock(&store->mutex);
+    LINK_FOR_EACH (struct function_library, library, &store->libraries, link)
+        bytes += atomic_load_explicit(&library->own.vm_bytes, memory_order_relaxed);
+    pthread_mutex_unlock(&store->mutex);
+    return bytes;
+}
+
 struct function_list function_store_list(struct function_store *store) {
     struct function_list list = {0};
     pthread_mutex_lock(&store->mutex);
@@ -348,6 +364,7 @@ bool function_store_delete(struct function_store *store, struct bytes name) {
 void function_store_flush(struct function_store *store) {
     must(store_change(store, &(struct function_list){0}, FUNCTION_RESTORE_FLUSH,
                       (struct function_limits){.held_bytes = SIZE_MAX}, NULL));
+    atomic_fetch_add(&store->flushes, 1);
 }
 
 /* ---- RDB format ---- */

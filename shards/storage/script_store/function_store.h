@@ -18,7 +18,7 @@
 struct budget;
 struct rdb_writer;
 
-/* A library. It is constant, except for the atomics and the list node. */
+/* A library. It is constant, except for the atomics, the list node and `own`. */
 struct function_library {
     struct bytes name;
     struct bytes text; /* full source */
@@ -28,6 +28,13 @@ struct function_library {
     atomic_uint refs;       /* the store's, and one for each shard that keeps it */
     atomic_bool is_dropped; /* removed from the store */
     struct link link;       /* in store->libraries, in load order */
+    atomic_bool has_state;  /* a call has changed its variables (functions.h) */
+    /* With has_state: the only copy that runs. It belongs to the thread that holds all batons. */
+    struct function_own_copy {
+        struct script_vm *vm; /* NULL: not loaded yet */
+        struct script_library compiled;
+        atomic_size_t vm_bytes; /* after the last call */
+    } own;
 };
 
 struct function_store {
@@ -39,7 +46,9 @@ struct function_store {
     atomic_uint library_count; /* any thread may read the atomics without the mutex */
     atomic_uint function_count;
     atomic_uint_fast64_t bytes; /* of the libraries' texts */
-    atomic_uint_fast64_t drops; /* libraries removed so far; shards sweep their caches when it grows */
+    /* Counts the libraries that have been removed, or found to have state. Shards sweep their caches when it grows. */
+    atomic_uint_fast64_t drops;
+    atomic_uint flushes; /* calls of function_store_flush */
 };
 
 void function_store_init(struct function_store *store);
@@ -48,6 +57,12 @@ void function_store_deinit(struct function_store *store);
 /* Gives a reference to the library that defines this function (case-insensitive), or NULL. */
 struct function_library *function_store_find(struct function_store *store, struct bytes function);
 void function_library_release(struct function_library *library);
+
+/* Sets has_state, which outdates the shards' copies of the library. */
+void function_store_note_state(struct function_store *store, struct function_library *library);
+
+/* The memory of the VMs that libraries with state have of their own. */
+size_t function_store_vm_bytes(struct function_store *store);
 
 /* An array of libraries that holds a reference to each. function_list_deinit releases them. */
 struct function_list DYNARRAY(struct function_library *);

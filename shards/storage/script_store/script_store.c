@@ -123,6 +123,8 @@ static struct script_text *store_insert(struct script_store *store, const struct
     script->flags = from->flags;
     script->skip = from->skip;
     script->proof = from->proof;
+    script->may_draw = memmem(copy, text.len, "random", strlen("random")) != NULL;
+    script->may_seed = memmem(copy, text.len, "randomseed", strlen("randomseed")) != NULL;
     atomic_init(&script->refs, 2); /* the store's and the caller's */
     script->node.hash = script_store_sha_hash(from->sha);
     hashtable_add(&store->by_sha, &script->node);

@@ -31,6 +31,7 @@ struct script_text {
     uint32_t flags;               /* enum script_flag */
     size_t skip;                  /* length of the shebang line */
     enum script_proof proof;      /* whether the source proves that it uses only its declared keys */
+    bool may_draw, may_seed;      /* the source has the word of math.random, or of math.randomseed */
     atomic_bool is_visible;       /* EVAL or SCRIPT LOAD has run; until then only routing knows it */
     atomic_uint quick_runs;       /* consecutive fast runs, up to SCRIPT_STORE_QUICK_RUNS */
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */

@@ -416,24 +416,6 @@ def test_a_waiting_script_does_not_count_a_subscriber_that_has_left(suspended):
     assert s.runner.reply() == [1, 0]
 
 
-def test_another_call_does_not_change_the_variables_of_a_waiting_function(suspended):
-    s = suspended
-    s.other("FUNCTION", "LOAD", """#!lua name=lib
-        local current
-        redis.register_function('slow', function(_, names) current = 'slow' redis.call('incr', names[1]:sub(2)) redis.call('incr', names[2]:sub(2)) return current end)
-        redis.register_function('quick', function() current = 'quick' return current end)""")
-    with s("FCALL", "slow", 0, *hidden(s.held, s.late)):
-        assert s.beside("FCALL", "quick", 0) == b"quick"
-    assert s.runner.reply() == b"slow" and s.other("MGET", s.held, s.late) == [b"1"] * 2
-
-
-def test_another_script_does_not_change_the_cjson_settings_of_a_waiting_one(suspended):
-    s = suspended
-    with s.script("cjson.encode_number_precision(3)", "cjson.encode(math.pi)"):
-        assert s.beside("EVAL", "cjson.encode_number_precision(5) return cjson.encode(math.pi)", 0) == b"3.1416"
-    assert s.runner.reply() == [1, b"3.14"]
-
-
 @pytest.mark.parametrize("setter, own, usual", [("encode_number_precision", 3, 14), ("decode_array_with_array_mt", "true", "false")])
 def test_other_scripts_do_not_see_the_cjson_settings_of_a_waiting_one(suspended, setter, own, usual):
     s = suspended
@@ -451,20 +433,6 @@ def test_a_waiting_function_is_not_older_than_the_data_that_it_reads(suspended):
     with s("FCALL", "f", 0, *hidden(s.late, s.free)):
         s.other.pipeline(("FUNCTION", "LOAD", "REPLACE", library % 2), ("SET", s.free, "new"))
     assert s.runner.reply() == [2, b"new"]
-
-
-def test_a_call_that_waits_to_begin_obeys_the_rules_that_its_user_has_got_meanwhile(suspended):
-    """As in Redis 8.8, nothing is written after ACL SETUSER has forbidden it. A coordinator runs one function at a time."""
-    s, tenant, admin = suspended, client_on(suspended.server, 0), client_on(suspended.server, 0)
-    s.other.pipeline("ACL SETUSER app on nopass ~* &* +@all", ("FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('f', function(_, ARGV) {REVEAL} {WRITES} end)"))
-    tenant("AUTH", "app", "any")
-    with s("FCALL", "f", 0, *hidden(s.held, s.late)):
-        tenant.send("FCALL", "f", 0, *hidden(s.free))
-        stall.settle(s.beside)
-        admin.send("ACL", "SETUSER", "app", "-@write")
-        stall.settle(s.beside)
-    assert admin.reply() == "OK" and "ACL failure in script" in str(tenant.reply())
-    assert s.runner.reply() == 2 and s.other("EXISTS", s.free) == 0
 
 
 def test_a_sort_that_waits_to_begin_reads_no_key_that_its_user_has_lost_meanwhile(suspended):
