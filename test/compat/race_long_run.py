@@ -18,7 +18,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from race_verdict import Judge
+from race_verdict import COMMON, Judge
 from support.matrix import BACKENDS
 from support.reference import find_peer
 from support.server import program_under_test
@@ -38,6 +38,7 @@ def parse_options():
     parser.add_argument("--failures", type=int, default=1, help="stop after this many")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 40), help="of the first program; the others count up")
     parser.add_argument("--step", type=int, default=1, help="between seeds; multiples of 25 have a kill or a copy")
+    parser.add_argument("--common", type=int, default=COMMON, metavar="N", help="pursue outcomes that occur at least once in N runs")
     parser.add_argument("--shrink-seconds", type=float, default=60, help="for each failure")
     return parser.parse_args()
 
@@ -56,7 +57,7 @@ def main():
 
     print(f"first seed {options.seed}", flush=True)
     for backend, shards in itertools.takewhile(lambda _: may_continue(), itertools.cycle(itertools.product(options.backend, options.shards))):
-        with Judge(options.server, options.redis, shards, backend, options.shrink_seconds) as judge:
+        with Judge(options.server, options.redis, shards, backend, options.shrink_seconds, options.common) as judge:
             while judge.counts["programs"] < PROGRAMS_PER_TURN and may_continue(judge.counts["programs"]):
                 if report := judge.run_seed(next(seeds)):
                     counts.update(failures=1)

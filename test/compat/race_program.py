@@ -125,10 +125,12 @@ LIBRARIES = {
              f"redis.register_function('count', function(keys, args) calls = calls + 1 {RUN_LINES} return {{calls, replies}} end)",
 }
 
-# The share of the programs that may use each feature. Those with a fault have only the first group.
-DATA_FEATURES = {"pipeline": 0.6, "keyless": 0.4, "multi": 0.25, "function": 0.2, "slow": 0.35, "pause": 0.5, "freeze": 0.4}
-CLIENT_FEATURES = {"long": 0.15, "variable": 0.12, "undeclared": 0.08, "watch": 0.08, "keys": 0.2, "block": 0.4, "pubsub": 0.2,
-                   "events": 0.08, "tracking": 0.2, "close": 0.4}
+# The share of the programs that may use each feature. Those with a fault use only the first table.
+FAULT_FEATURES = {"pipeline": 0.8, "keyless": 0.15, "multi": 0.25, "function": 0.2, "slow": 0.6, "pause": 0.6, "freeze": 0.3}
+FEATURES = {"pipeline": 0.3, "keyless": 0.5, "multi": 0.2, "function": 0.15, "slow": 0.25, "pause": 0.5, "freeze": 0.4, "close": 0.6}
+# Each program without a fault has one of these features, or sometimes two. The numbers are weights.
+RARE_FEATURES = {"pipeline": 3, "long": 1, "variable": 1, "undeclared": 1, "watch": 1, "keys": 3, "block": 6, "pubsub": 3, "events": 1,
+                 "tracking": 3}
 FAULT_EVERY = 25  # seeds; a run with a fault starts a process, and costs as much as a hundred others
 
 
@@ -145,14 +147,16 @@ class Generator:
         self.rng = rng = random.Random(seed)
         self.seed, self.numbers = seed, itertools.count(3)
         self.fault = list(Fault)[seed // FAULT_EVERY % len(Fault)] if seed % FAULT_EVERY == 0 else None
-        shares = DATA_FEATURES if self.fault else DATA_FEATURES | CLIENT_FEATURES
-        self.features = {feature for feature, share in shares.items() if rng.random() < share}
+        self.features = {feature for feature, share in (FAULT_FEATURES if self.fault else FEATURES).items() if rng.random() < share}
+        if not self.fault:
+            self.features.update(rng.choices(list(RARE_FEATURES), RARE_FEATURES.values(), k=rng.choice((1, 1, 2))))
         types = [name for name, vocabulary in TYPES.items() if vocabulary.blocks or "block" not in self.features]
         self.keys = {name: [f"{name}{number}" for number in rng.sample(range(100), rng.choice((2, 2, 3)))]
-                     for name in rng.sample(types, rng.choice((1, 1, 1, 2)))}
+                     for name in rng.sample(types, rng.choice((1, 1, 1, 1, 2)))}
         self.await_share = rng.choice((0.1, 0.5, 0.9))
         self.cached = []  # pairs of a connection and a key
-        self.unawaited = []  # connections
+        self.unawaited = []  # connections that have subscribed or blocked
+        self.free = list(range(CONNECTIONS))  # neither blocked nor closed, except for the last one
 
     def fill(self, templates, keys=("", "")):
         template = self.rng.choice(templates.split("; "))
@@ -161,7 +165,9 @@ class Generator:
         return template.format(a=keys[0], b=keys[1], m=self.rng.choice((1, 2)))
 
     def some_keys(self):
-        return self.rng.sample(self.rng.choice(list(self.keys.values())), 2)
+        """Two keys of one type, mostly its first ones."""
+        keys = self.rng.choice(list(self.keys.values()))
+        return keys[:2] if self.rng.random() < 0.4 else self.rng.sample(keys, 2)
 
     def choose(self, weights):
         """Calls one of the makers whose feature the program has. `weights` holds triples of a feature or None, a weight and a maker."""
@@ -195,13 +201,24 @@ class Generator:
     def pipeline(self, length):
         return tuple(self.choose([(None, 3, self.unit), ("keyless", 1, lambda: (self.fill(KEYLESS),))]) for _ in range(length))
 
+    def next_connection(self):
+        """One of the two that have been idle longest, so that neighbouring steps are on different connections."""
+        self.free.append(self.free.pop(self.rng.randrange(min(2, len(self.free)))))
+        return self.free[-1]
+
+    def retire(self, connection):
+        if connection in self.free and len(self.free) > 1:
+            self.free.remove(connection)
+
     def send(self, kind, units, connection=None, key=None):
-        connection = self.rng.randrange(CONNECTIONS) if connection is None else connection
+        connection = self.next_connection() if connection is None else connection
         sent = [Action(kind, connection, units, key)]
         if kind in UNAWAITED:
             self.unawaited.append(connection)
-        is_awaited = kind is not Kind.SLOW and self.rng.random() < self.await_share
-        return [*sent, Action(Kind.AWAIT, connection)] if is_awaited else sent
+        if kind is Kind.BLOCK:
+            self.retire(connection)
+        share = {Kind.REQUEST: self.await_share, Kind.SUBSCRIBE: self.await_share / 2}.get(kind, 0)
+        return [*sent, Action(Kind.AWAIT, connection)] if self.rng.random() < share else sent
 
     def send_line(self, kind, line):
         return self.send(kind, ((line,),))
@@ -212,16 +229,17 @@ class Generator:
 
     def use_cache(self):
         """Looks for a key that some connection has read with tracking, or reads one."""
-        if self.cached and self.rng.random() < 0.8:
+        if self.cached and self.rng.random() < 0.9:
             connection, key = self.rng.choice(self.cached)
             return [Action(Kind.LOOK, connection, key=key)]
-        connection, key = self.rng.randrange(CONNECTIONS), self.some_keys()[0]
+        connection, key = self.next_connection(), self.some_keys()[0]
         self.cached.append((connection, key))
         mode = "CLIENT TRACKING ON" + " BCAST" * (self.seed % 4 == 0)
         return self.send(Kind.REQUEST, ((mode,), (dump_line(key),)), connection, key)
 
     def disconnect(self):
-        return [Action(Kind.CLOSE, self.unawaited.pop())] if self.unawaited else []
+        self.retire(connection := self.unawaited.pop())
+        return [Action(Kind.CLOSE, connection)]
 
     def pause(self):
         return [Action(Kind.PAUSE, seconds=self.rng.choice((0.0001, 0.001)))]
@@ -233,11 +251,11 @@ class Generator:
             ("pipeline", 4, lambda: self.send(Kind.REQUEST, self.pipeline(rng.randint(2, 6)))),
             ("long", 2, lambda: self.send(Kind.REQUEST, self.pipeline(rng.randint(33, 60)))),
             ("keys", 3, lambda: self.send_line(Kind.REQUEST, f"KEYS {rng.choice(list(self.keys))}*")),
-            ("block", 3, self.block),
+            ("block", 3 * (len(self.free) > 2), self.block),
             ("pubsub", 3, lambda: self.send_line(Kind.SUBSCRIBE, self.fill(SUBSCRIPTIONS))),
             ("events", 2, lambda: self.send_line(Kind.SUBSCRIBE, f"SUBSCRIBE {KEY_EVENTS}{self.some_keys()[0]}")),
-            ("tracking", 6, self.use_cache),
-            ("close", 4, self.disconnect),
+            ("tracking", 4 if self.cached else 20, self.use_cache),
+            ("close", 6 * bool(self.unawaited), self.disconnect),
             ("slow", 2, lambda: self.send_line(Kind.SLOW, self.fill(SLOW))),
             ("pause", 2, self.pause),
             ("freeze", 2, lambda: [Action(Kind.FREEZE)]),
@@ -246,8 +264,9 @@ class Generator:
     def program(self):
         rng = self.rng
         keys = tuple(key for keys in self.keys.values() for key in keys)
-        setup = tuple(self.fill(TYPES[type_of(key)].create, (key, "")) for key in keys if type_of(key) == "stream" or rng.random() < 0.4)
-        actions = [action for _ in range(rng.randint(4, 10)) for action in self.actions()]
+        share = rng.choice((0, 0.3) if "block" in self.features else (0.3, 0.7))  # of the keys that exist at the start
+        setup = tuple(self.fill(TYPES[type_of(key)].create, (key, "")) for key in keys if type_of(key) == "stream" or rng.random() < share)
+        actions = [action for _ in range(rng.randint(5, 11)) for action in self.actions()]
         if self.fault is Fault.COPY:
             actions.insert(rng.randrange(len(actions) // 2 + 1), Action(Kind.COPY))
         elif self.fault and "pause" in self.features:
@@ -329,8 +348,10 @@ def smaller_units(units):
 
 
 def smaller_programs(program):
-    """Programs with one action, or a part of one, less."""
+    """Programs with one connection, one action, or a part of one less."""
     actions = program.actions
+    for number in sorted({action.connection for action in actions} - {None}):
+        yield replace(program, actions=tuple(action for action in actions if action.connection != number))
     for index, action in reversed(list(enumerate(actions))):
         if action.kind is not Kind.COPY and len(fewer := possible(without(actions, index))) < len(actions):
             yield replace(program, actions=fewer)

@@ -27,18 +27,9 @@ NULL_SHARE, ALTERNATIVE_SHARE = 2 / 3, 0.95
 EVIDENCE_TO_FAIL = 1e6
 EVIDENCE_TO_SHRINK = 5  # the shrunk program must pass the full test again
 EVIDENCE_TO_PASS = 0.01
+FIRST_RUNS, FIRST_RUNS_WITH_FAULT = 16, 3
+COMMON, COMMON_WITH_FAULT = 100, 10  # the test ends if odd outcomes are rarer than one in this many runs
 FAILURES = (AssertionError, OSError, Closed, ProtocolError)
-
-
-@dataclass(frozen=True)
-class Effort:
-    """How often a program first runs, and the number of runs in which an outcome must occur once to be common."""
-
-    runs: int
-    common: int
-
-
-WITHOUT_FAULT, WITH_FAULT = Effort(runs=16, common=100), Effort(runs=3, common=10)
 
 
 @dataclass
@@ -97,8 +88,9 @@ class Explanations:
 class Judge:
     """Compares the server `binary` with `redis`. It starts servers when a program needs them, and stops them at the end of a `with`."""
 
-    def __init__(self, binary, redis, shards, backend="io_uring", shrink_seconds=20):
-        self.binary, self.redis, self.shards, self.backend, self.shrink_seconds = binary, redis, shards, backend, shrink_seconds
+    def __init__(self, binary, redis, shards, backend="io_uring", shrink_seconds=20, common=COMMON):
+        self.binary, self.redis, self.shards, self.backend = binary, redis, shards, backend
+        self.shrink_seconds, self.common = shrink_seconds, common
         self.deployments = {}
         self.counts = collections.Counter()
 
@@ -144,16 +136,16 @@ class Judge:
         return program
 
     def judge(self, program):
-        effort = WITH_FAULT if program.fault else WITHOUT_FAULT
+        runs, common = (FIRST_RUNS_WITH_FAULT, min(self.common, COMMON_WITH_FAULT)) if program.fault else (FIRST_RUNS, self.common)
         explanations = self.explanations(program)
-        if not any(self.odd_outcome(True, program, explanations) for _ in range(effort.runs)):
+        if not any(self.odd_outcome(True, program, explanations) for _ in range(runs)):
             return None
         self.counts["comparisons"] += 1
-        if not (comparison := self.compare(program, explanations, effort.common)):
+        if not (comparison := self.compare(program, explanations, common)):
             return None
-        small = self.shrink(program, min(effort.common, 4 * comparison.pairs // comparison.odd.total()))
+        small = self.shrink(program, min(common, 4 * comparison.pairs // comparison.odd.total()))
         small_explanations = self.explanations(small)
-        if small is not program and (small_comparison := self.compare(small, small_explanations, effort.common)):
+        if small is not program and (small_comparison := self.compare(small, small_explanations, common)):
             return report(small, small_comparison, small_explanations)
         return report(program, comparison, explanations)
 
