@@ -81,6 +81,7 @@ class Vocabulary:
     """Templates, separated by semicolons. {a} and {b} are different keys of the type, {v} is a new number, and {m} one of two."""
 
     create: str
+    adds: str
     dump: str
     reads: str
     writes: str
@@ -88,25 +89,25 @@ class Vocabulary:
 
 
 TYPES = {
-    "string": Vocabulary("SET {a} {v}", "GET {a}", "MGET {a} {b}",
-                         "SET {a} {v}; INCR {a}; INCRBY {a} {v}; GETDEL {a}; SET {a} {v} NX GET; MSET {a} {v} {b} {v}; MSETNX {a} {v} {b} {v}"),
-    "list": Vocabulary("RPUSH {a} {v}", "LRANGE {a} 0 -1", "LLEN {a}",
-                       "LPUSH {a} {v}; RPUSH {a} {v}; RPUSH {a} {v} {v}; LPOP {a}; LMOVE {a} {b} LEFT RIGHT; LMPOP 2 {a} {b} LEFT",
+    "string": Vocabulary("SET {a} {v}", "INCRBY {a} {v}", "GET {a}", "MGET {a} {b}",
+                         "SET {a} {v}; INCR {a}; GETDEL {a}; SET {a} {v} NX GET; MSET {a} {v} {b} {v}; MSETNX {a} {v} {b} {v}"),
+    "list": Vocabulary("RPUSH {a} {v}", "RPUSH {a} {v}", "LRANGE {a} 0 -1", "LLEN {a}",
+                       "LPUSH {a} {v}; RPUSH {a} {v} {v}; LPOP {a}; LMOVE {a} {b} LEFT RIGHT; LMPOP 2 {a} {b} LEFT",
                        "BRPOP {a} 0; BLPOP {a} {b} 0; BLMOVE {a} {b} RIGHT LEFT 0"),
-    "hash": Vocabulary("HSET {a} 1 {v}", "HMGET {a} 1 2", "HLEN {a}",
-                       "HSET {a} {m} {v}; HINCRBY {a} {m} {v}; HSETNX {a} {m} {v}; HDEL {a} {m}"),
-    "set": Vocabulary("SADD {a} 1", "SORT_RO {a}", "SCARD {a}; SINTERCARD 2 {a} {b}",
-                      "SADD {a} {m}; SADD {a} {v}; SREM {a} {m}; SMOVE {a} {b} {m}; SUNIONSTORE {a} {a} {b}"),
-    "zset": Vocabulary("ZADD {a} {v} 1", "ZRANGE {a} 0 -1 WITHSCORES", "ZCARD {a}; ZUNION 2 {a} {b}",
-                       "ZADD {a} {v} {m}; ZINCRBY {a} {v} {m}; ZPOPMIN {a}; ZUNIONSTORE {a} 2 {a} {b}",
+    "hash": Vocabulary("HSET {a} 1 {v}", "HINCRBY {a} {m} {v}", "HMGET {a} 1 2", "HLEN {a}",
+                       "HSET {a} {m} {v}; HSETNX {a} {m} {v}; HDEL {a} {m}"),
+    "set": Vocabulary("SADD {a} 1", "SADD {a} {v}", "SORT_RO {a}", "SCARD {a}; SINTERCARD 2 {a} {b}",
+                      "SADD {a} {m}; SREM {a} {m}; SMOVE {a} {b} {m}; SUNIONSTORE {a} {a} {b}"),
+    "zset": Vocabulary("ZADD {a} {v} 1", "ZINCRBY {a} {v} {m}", "ZRANGE {a} 0 -1 WITHSCORES", "ZCARD {a}; ZUNION 2 {a} {b}",
+                       "ZADD {a} {v} {m}; ZPOPMIN {a}; ZUNIONSTORE {a} 2 {a} {b}",
                        "BZPOPMIN {a} 0; BZPOPMAX {a} {b} 0"),
-    "stream": Vocabulary("XGROUP CREATE {a} g 0 MKSTREAM", "XRANGE {a} - +", "XLEN {a}; XREAD STREAMS {a} {b} 0 0",
-                         "XADD {a} 1-* f {v}; XADD {a} MAXLEN 1 1-* f {v}; XREADGROUP GROUP g c{m} COUNT 1 STREAMS {a} >; XTRIM {a} MAXLEN 0",
+    "stream": Vocabulary("XGROUP CREATE {a} g 0 MKSTREAM", "XADD {a} 1-* f {v}", "XRANGE {a} - +", "XLEN {a}; XREAD STREAMS {a} {b} 0 0",
+                         "XADD {a} MAXLEN 1 1-* f {v}; XREADGROUP GROUP g c{m} COUNT 1 STREAMS {a} >; XTRIM {a} MAXLEN 0",
                          "XREAD BLOCK 0 STREAMS {a} {b} $ $; XREADGROUP GROUP g c{m} BLOCK 0 STREAMS {a} >; "
                          "XREADGROUP GROUP g c{m} BLOCK 0 STREAMS {a} {b} > >"),
 }
 ANY_TYPE_READS = "EXISTS {a} {b}"
-ANY_TYPE_WRITES = "DEL {a}; DEL {a} {b}; RENAME {a} {b}; COPY {a} {b} REPLACE"
+ANY_TYPE_WRITES = "DEL {a}; DEL {a} {b}; RENAME {a} {b}; RENAME {a} {b}; COPY {a} {b} REPLACE"
 KEYLESS = "TIME; TIME; PING; ECHO {v}; SELECT 0; CLIENT GETNAME; DBSIZE"
 PUBLISHES = "PUBLISH channel{m} {v}; PUBLISH channel1 {v}; SPUBLISH channel1 {v}; PUBSUB NUMSUB channel1"
 SUBSCRIPTIONS = "SUBSCRIBE channel{m}; SUBSCRIBE channel1; PSUBSCRIBE channel*; SSUBSCRIBE channel1; UNSUBSCRIBE channel1"
@@ -127,9 +128,9 @@ LIBRARIES = {
 
 # The share of the programs that may use each feature. Those with a fault use only the first table.
 FAULT_FEATURES = {"pipeline": 0.8, "keyless": 0.15, "multi": 0.25, "function": 0.2, "slow": 0.6, "pause": 0.6, "freeze": 0.3}
-FEATURES = {"pipeline": 0.3, "keyless": 0.5, "multi": 0.2, "function": 0.15, "slow": 0.25, "pause": 0.5, "freeze": 0.4, "close": 0.6}
+FEATURES = {"pipeline": 0.25, "keyless": 0.5, "multi": 0.2, "function": 0.15, "slow": 0.25, "pause": 0.6, "freeze": 0.6, "close": 0.5}
 # Each program without a fault has one of these features, or sometimes two. The numbers are weights.
-RARE_FEATURES = {"pipeline": 3, "long": 1, "variable": 1, "undeclared": 1, "watch": 1, "keys": 3, "block": 6, "pubsub": 3, "events": 1,
+RARE_FEATURES = {"pipeline": 3, "long": 1, "variable": 1, "undeclared": 1, "watch": 1, "keys": 4, "block": 6, "pubsub": 3, "events": 1,
                  "tracking": 3}
 FAULT_EVERY = 25  # seeds; a run with a fault starts a process, and costs as much as a hundred others
 
@@ -153,10 +154,11 @@ class Generator:
         types = [name for name, vocabulary in TYPES.items() if vocabulary.blocks or "block" not in self.features]
         self.keys = {name: [f"{name}{number}" for number in rng.sample(range(100), rng.choice((2, 2, 3)))]
                      for name in rng.sample(types, rng.choice((1, 1, 1, 1, 2)))}
-        self.await_share = rng.choice((0.1, 0.5, 0.9))
-        self.cached = []  # pairs of a connection and a key
+        self.templates = {name: self.some_templates(TYPES[name]) for name in self.keys}
+        self.await_share = rng.choice((0.6, 1) if "tracking" in self.features else (0, 0.3, 0.8))
+        self.cached = {}  # connection: the key that it has read with tracking
         self.unawaited = []  # connections that have subscribed or blocked
-        self.free = list(range(CONNECTIONS))  # neither blocked nor closed, except for the last one
+        self.free = list(range(CONNECTIONS))  # for further steps
 
     def fill(self, templates, keys=("", "")):
         template = self.rng.choice(templates.split("; "))
@@ -174,11 +176,15 @@ class Generator:
         allowed = [(weight, maker) for feature, weight, maker in weights if feature is None or feature in self.features]
         return self.rng.choices([maker for _, maker in allowed], [weight for weight, _ in allowed])[0]()
 
+    def some_templates(self, words):
+        """A few writes and one read. If a program had them all, a later write would mostly wipe out the traces of a race."""
+        writes = self.rng.choices((words.writes, ANY_TYPE_WRITES), (3, 1), k=self.rng.randint(1, 4))
+        reads = self.rng.choices((words.dump, words.reads, ANY_TYPE_READS), (3, 1, 1), k=self.rng.randint(0, len(writes) // 2))
+        return "; ".join([words.adds, *(self.rng.choice(templates.split("; ")) for templates in writes + reads)])
+
     def data_command(self):
         keys = self.some_keys()
-        words = TYPES[type_of(keys[0])]
-        kinds = (words.writes, ANY_TYPE_WRITES, words.dump, words.reads, ANY_TYPE_READS)
-        return self.fill(self.rng.choices(kinds, (12, 4, 1, 1, 0) if self.fault else (12, 4, 3, 1, 1))[0], keys)
+        return self.fill(self.templates[type_of(keys[0])], keys)
 
     def function_call(self, name, declares_keys=True):
         lines = [self.data_command() for _ in range(self.rng.choice((1, 2)))]
@@ -227,15 +233,12 @@ class Generator:
         keys = self.some_keys()
         return self.send_line(Kind.BLOCK, self.fill(TYPES[type_of(keys[0])].blocks, keys))
 
-    def use_cache(self):
-        """Looks for a key that some connection has read with tracking, or reads one."""
-        if self.cached and self.rng.random() < 0.9:
-            connection, key = self.rng.choice(self.cached)
-            return [Action(Kind.LOOK, connection, key=key)]
+    def fill_cache(self):
         connection, key = self.next_connection(), self.some_keys()[0]
-        self.cached.append((connection, key))
+        self.retire(connection)
+        self.cached[connection] = key
         mode = "CLIENT TRACKING ON" + " BCAST" * (self.seed % 4 == 0)
-        return self.send(Kind.REQUEST, ((mode,), (dump_line(key),)), connection, key)
+        return [Action(Kind.REQUEST, connection, ((mode,), (dump_line(key),)), key), Action(Kind.AWAIT, connection)]
 
     def disconnect(self):
         self.retire(connection := self.unawaited.pop())
@@ -244,32 +247,37 @@ class Generator:
     def pause(self):
         return [Action(Kind.PAUSE, seconds=self.rng.choice((0.0001, 0.001)))]
 
-    def actions(self):
+    def timing(self):
+        """What happens before a step, to spread or to bunch the steps."""
+        makers = (("pause", self.pause), ("slow", lambda: self.send_line(Kind.SLOW, self.fill(SLOW))), ("freeze", lambda: [Action(Kind.FREEZE)]))
+        return [action for feature, maker in makers if feature in self.features and self.rng.random() < 0.4 for action in maker()]
+
+    def step(self):
         rng = self.rng
-        return self.choose([
+        actions = self.timing() + self.choose([
             (None, 4, lambda: self.send(Kind.REQUEST, (self.unit(),))),
-            ("pipeline", 4, lambda: self.send(Kind.REQUEST, self.pipeline(rng.randint(2, 6)))),
+            ("pipeline", 6, lambda: self.send(Kind.REQUEST, self.pipeline(rng.randint(2, 6)))),
             ("long", 2, lambda: self.send(Kind.REQUEST, self.pipeline(rng.randint(33, 60)))),
             ("keys", 3, lambda: self.send_line(Kind.REQUEST, f"KEYS {rng.choice(list(self.keys))}*")),
-            ("block", 3 * (len(self.free) > 2), self.block),
+            ("block", 0 if len(self.free) < 3 else 2 if self.unawaited else 8, self.block),
             ("pubsub", 3, lambda: self.send_line(Kind.SUBSCRIBE, self.fill(SUBSCRIPTIONS))),
             ("events", 2, lambda: self.send_line(Kind.SUBSCRIBE, f"SUBSCRIBE {KEY_EVENTS}{self.some_keys()[0]}")),
-            ("tracking", 4 if self.cached else 20, self.use_cache),
-            ("close", 6 * bool(self.unawaited), self.disconnect),
-            ("slow", 2, lambda: self.send_line(Kind.SLOW, self.fill(SLOW))),
-            ("pause", 2, self.pause),
-            ("freeze", 2, lambda: [Action(Kind.FREEZE)]),
+            ("tracking", (40, 2, 0)[min(2, len(self.cached))], self.fill_cache),
+            ("close", 10 * bool(self.unawaited), self.disconnect),
         ])
+        if actions[-1].kind is Kind.AWAIT and actions[-1].connection not in self.cached:
+            actions += [Action(Kind.LOOK, connection, key=key) for connection, key in self.cached.items()]
+        return actions
 
     def program(self):
         rng = self.rng
         keys = tuple(key for keys in self.keys.values() for key in keys)
         share = rng.choice((0, 0.3) if "block" in self.features else (0.3, 0.7))  # of the keys that exist at the start
         setup = tuple(self.fill(TYPES[type_of(key)].create, (key, "")) for key in keys if type_of(key) == "stream" or rng.random() < share)
-        actions = [action for _ in range(rng.randint(5, 11)) for action in self.actions()]
+        actions = [action for _ in range(rng.randint(3, 8)) for action in self.step()]
         if self.fault is Fault.COPY:
             actions.insert(rng.randrange(len(actions) // 2 + 1), Action(Kind.COPY))
-        elif self.fault and "pause" in self.features:
+        elif self.fault and "pause" in self.features and actions[-1].kind is not Kind.AWAIT:
             actions += self.pause()
         ballast = BALLAST_KEYS if "keys" in self.features and rng.random() < 0.5 else 0
         program = Program(self.seed, keys, setup, possible(actions), ballast, self.fault)
@@ -283,11 +291,18 @@ def generate(seed):
     return Generator(seed).program()
 
 
+def is_frozen(actions):
+    kinds = (action.kind for action in reversed(actions) if action.kind in (Kind.FREEZE, Kind.AWAIT, Kind.PAUSE))
+    return next(kinds, None) is Kind.FREEZE
+
+
 def possible(actions):
     """Makes any list of actions one that a client can follow. A connection reads its replies before it sends again, one that may be
     blocked can only disconnect, and one that has disconnected does nothing."""
     kept, pending = [], {}
     for action in actions:
+        if action.kind is Kind.FREEZE and is_frozen(kept):
+            continue
         last = pending.get(action.connection)
         if last is Kind.CLOSE or (last is Kind.BLOCK and action.kind is not Kind.CLOSE) or (last is None and action.kind is Kind.AWAIT):
             continue

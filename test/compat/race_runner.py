@@ -251,10 +251,9 @@ class Run:
         wait_until(lambda: self.has_been_answered(number) or re.search(rb" flags=\w*b", self.listing(self.connections[number].id)))
 
     def freeze(self):
-        if not self.is_frozen:
-            pid = self.deployment.primary.process.pid
-            os.kill(pid, signal.SIGSTOP)
-            os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        pid = self.deployment.primary.process.pid
+        os.kill(pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         self.is_frozen = True
 
     def thaw(self):
