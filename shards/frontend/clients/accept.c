@@ -312,6 +312,7 @@ static void accept_assign(struct shard *self, int fd, bool is_tls, struct shard 
     pending_conn->message.run_while_busy = shard_run_while_busy;
     pending_conn->socket = socket;
     shard_send(self, target->index, &pending_conn->message);
+    atomic_fetch_add(&server->loads->placements, 1);
 }
 
 void accept_on_connection(struct io_listener *io, int fd) {

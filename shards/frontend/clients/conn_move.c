@@ -92,6 +92,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
         return;
     }
     link_push_back(&shard->conn_move->arrivals, &moved->link);
+    intake_note_moving(shard, conn);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
@@ -123,13 +124,13 @@ void conn_move_request(struct shard *shard, uint64_t conn_id, unsigned to) {
 }
 
 /* Step 1. Returns false for a connection that another feature has suspended, and expects to find in its list. */
-static bool try_hold(const struct shard *shard, struct conn *conn) {
+static bool try_hold(struct shard *shard, struct conn *conn) {
     if (conn->is_reading || (link_is_linked(&conn->paused_link) && !conn->is_waiting_for_turn) ||
         writer_hold_has(shard, conn->id))
         return false;
     conn->is_blocked = true;
     conn->is_waiting_for_turn = false;
-    intake_forget(conn);
+    intake_note_moving(shard, conn);
     conn_suspend(conn, SUSPEND_LEAVING); /* a reply does not resume a connection that is on a list */
     return true;
 }
@@ -145,6 +146,7 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     *moved = (struct moved_conn){.message = {.run = on_arrival, .run_while_busy = shard_run_while_busy},
                                  .conn = conn};
     client_eviction_remove(conn);
+    intake_forget(conn);
     link_remove(&conn->paused_link);
     link_remove(&conn->all_link);
     hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
@@ -153,9 +155,11 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     shard->conn_count--;
     shard->watch->watching_clients -= multi_watch_count(conn) != 0;
     conn_set_host(conn, NULL);
-    atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
-    atomic_fetch_add(&shard->server->loads->conns[to], 1);
+    struct shard_loads *loads = shard->server->loads;
+    atomic_fetch_add(&loads->conns[to], 1);
     shard_send(shard, to, &moved->message);
+    atomic_fetch_add(&loads->placements, 1);
+    atomic_fetch_sub(&loads->conns[shard->index], 1); /* last, or a fence could skip both shards */
 }
 
 /* Takes steps 1 and 2 as far as possible. Returns true if the connection has left. */

@@ -77,18 +77,22 @@ static bool intake_is_subscribing(const struct intake_conn *c) {
     return c->conn->order.head < c->subscribed_position;
 }
 
-/* Returns true if the debt is over. Moves its deadline on while it waits for something that is sure to end (I3). */
+/* Returns true if the debt is over. Its deadline runs only while it waits for something that may never end (I3). */
 static bool intake_review_debt(struct intake_conn *c) {
     const struct conn *conn = c->conn;
+    if (conn->activity.commands >= c->debt_commands)
+        return true;
     if (intake_is_subscribing(c) || intake_is_waiting_in(c, INTAKE_ANNOUNCER)) {
-        c->debt_deadline_ms = conn->host->now_ms + INTAKE_DEBT_MS;
-        return conn->activity.commands >= c->debt_commands;
+        c->debt_deadline_ms = 0;
+        return false;
     }
     if (!conn->is_blocked || intake_is_waiting_in(c, INTAKE_OTHER))
         return true; /* the announcement has been routed */
     if (conn->blocked_client != NULL || conn->postponement != CONN_NOT_POSTPONED)
         return true; /* it would wait in Redis too */
-    return conn->activity.commands >= c->debt_commands || conn->host->now_ms >= c->debt_deadline_ms;
+    if (c->debt_deadline_ms == 0)
+        c->debt_deadline_ms = conn->host->now_ms + INTAKE_DEBT_MS;
+    return conn->host->now_ms >= c->debt_deadline_ms;
 }
 
 static void intake_review_debts(struct intake *intake) {
@@ -144,7 +148,7 @@ void intake_owe(struct shard *shard, struct conn *conn, int commands) {
         return;
     c->debt_pass = shard->intake->received + 1;
     c->debt_commands = conn->activity.commands + (uint64_t)commands + INTAKE_DEBT_EXTRA_COMMANDS;
-    c->debt_deadline_ms = shard->host.now_ms + INTAKE_DEBT_MS;
+    c->debt_deadline_ms = 0;
     link_push_back(&shard->intake->debts, &c->debt_link);
 }
 
@@ -156,6 +160,11 @@ void intake_note_blocking(struct conn *conn) {
 void intake_note_subscribing(struct conn *conn) {
     if (shard_conn_of(conn)->intake != NULL)
         shard_conn_of(conn)->intake->subscribed_position = conn->order.next;
+}
+
+void intake_note_moving(struct shard *shard, struct conn *conn) {
+    link_remove(&intake_conn_get(conn)->wait_link);
+    intake_owe(shard, conn, 0);
 }
 
 void intake_forget(struct conn *conn) {

@@ -39,7 +39,7 @@ struct intake_conn {
     struct link debt_link;        /* in intake.debts, while the connection has a debt */
     uint64_t debt_pass;           /* the first pass that the debt keeps unfinished */
     uint64_t debt_commands;       /* the debt ends when conn.activity.commands reaches this */
-    int64_t debt_deadline_ms;     /* by conn_host.now_ms */
+    int64_t debt_deadline_ms;     /* by conn_host.now_ms; 0: none yet */
     uint64_t subscribed_position; /* the replies before this position are those of subscriptions */
 
     /* intake_wait.c. Amounts of input are values of conn.activity.net_in_bytes. */
@@ -60,7 +60,7 @@ struct intake {
     alignas(
         CACHE_LINE_BYTES) _Atomic uint64_t waiters[SHARD_SET_WORDS]; /* shards to wake at the next change */
 
-    /* The shard's own thread. Any holder of the baton may remove a debt. */
+    /* The shard's own thread. Any holder of the baton may add or remove a debt. */
     alignas(CACHE_LINE_BYTES) struct shard *shard;
     unsigned passes_left;          /* until the watch ends; 0: the shard does not publish */
     uint64_t received;             /* what `done` would be without debts */
@@ -106,6 +106,10 @@ void intake_note_blocking(struct conn *conn);
 
 /* A command that subscribes has been routed. It takes effect when it replies. */
 void intake_note_subscribing(struct conn *conn);
+
+/* The connection is held for a move to another shard, or has arrived. Its input stays unread meanwhile, so it gets a
+ * debt. Its wait, if any, is cancelled. For the baton holder. */
+void intake_note_moving(struct shard *shard, struct conn *conn);
 
 /* Ends the debt and the wait of a connection that is closing or leaving its shard, and frees its state. For the baton
  * holder. */

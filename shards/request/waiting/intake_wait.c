@@ -1,8 +1,8 @@
 /* intake_wait.c: begins and ends the fences of a shard.
  *
  * Shard 0 is always among the shards that a fence looks at, because it accepts the connections. A client may send its
- * first command before it has been accepted. So a fence during which a client was accepted begins once more, to include
- * that client's shard. */
+ * first command before it has been accepted. And a connection may move, with its input, to a shard that the fence has
+ * passed. So the fence looks again if any connection was placed meanwhile. */
 #include "shards/request/waiting/intake_wait.h"
 
 #include "shards/request/waiting/busy.h"
@@ -10,6 +10,8 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
 #include "shards/runtime/traffic_counters.h"
+
+enum { INTAKE_LOOKS_MAX = 3 }; /* bounds the wait while clients connect all the time */
 
 void intake_wait_init(struct intake_wait *wait) {
     for (int rank = 0; rank < INTAKE_RANKS; rank++) {
@@ -23,26 +25,33 @@ static bool intake_wait_is_waived(const struct server *server) {
     return busy_is_any(server) || atomic_load(&server->is_stopping);
 }
 
+/* Adds a shard to those that the fence waits for, unless it has nothing to take in. */
+static void intake_wait_look_at(struct shard *shard, enum intake_rank rank, unsigned index) {
+    struct shard *observed = shard->server->shards[index];
+    struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    if (observed == shard && intake_is_up_to_date(shard))
+        return;
+    fence->passes[index] = intake_next_pass(observed);
+    if (!intake_has_reached(observed, rank, fence->passes[index]))
+        shard_set_add(&fence->behind, index);
+}
+
 /* Looks at all shards that may have input, and records those that are behind. */
 static void intake_wait_look(struct shard *shard, enum intake_rank rank) {
     const struct server *server = shard->server;
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
     fence->behind = (struct shard_set){{0}};
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        if (i != 0 && atomic_load_explicit(&server->loads->conns[i], memory_order_relaxed) == 0)
-            continue;
-        if (i == shard->index && intake_is_up_to_date(shard))
-            continue;
-        fence->passes[i] = intake_next_pass(server->shards[i]);
-        if (!intake_has_reached(server->shards[i], rank, fence->passes[i]))
-            shard_set_add(&fence->behind, i);
-    }
+    fence->placements = atomic_load(&server->loads->placements);
+    fence->looks_left--;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (i == 0 || atomic_load(&server->loads->conns[i]) != 0)
+            intake_wait_look_at(shard, rank, i);
 }
 
 static void intake_wait_begin(struct shard *shard, enum intake_rank rank) {
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
     fence->begun_iteration = shard->iteration;
-    fence->accepted = atomic_load(&shard->server->next_conn_id);
+    fence->looks_left = INTAKE_LOOKS_MAX;
     intake_wait_look(shard, rank);
 }
 
@@ -56,9 +65,8 @@ static struct shard *intake_wait_find_behind(struct shard *shard, enum intake_ra
                 return server->shards[i];
             shard_set_remove(&fence->behind, i);
         }
-        if (fence->accepted == 0 || fence->accepted == atomic_load(&server->next_conn_id))
+        if (fence->looks_left == 0 || fence->placements == atomic_load(&server->loads->placements))
             break;
-        fence->accepted = 0;
         intake_wait_look(shard, rank);
     }
     return NULL;
@@ -66,6 +74,10 @@ static struct shard *intake_wait_find_behind(struct shard *shard, enum intake_ra
 
 bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_rank rank) {
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    if (fence->begun_iteration == shard->iteration && intake_has_debts(shard)) {
+        intake_wait_look_at(shard, rank, shard->index); /* a debt may be newer than the fence */
+        fence->cleared_iteration = 0;
+    }
     if (fence->cleared_iteration != shard->iteration && !intake_wait_is_waived(shard->server)) {
         if (!link_is_empty(&fence->waiting))
             return false;

@@ -23,8 +23,9 @@ struct intake_fence {
     struct link next;           /* the connections for the next fence */
     uint64_t begun_iteration;   /* the iteration in which the latest fence began */
     uint64_t cleared_iteration; /* all input up to this iteration is cleared */
-    uint64_t accepted;          /* server.next_conn_id when the fence began; 0 once it has begun again */
-    struct shard_set behind;    /* the shards that have not reached their pass */
+    uint64_t placements;        /* shard_loads.placements before the latest look */
+    unsigned looks_left;
+    struct shard_set behind; /* the shards that have not reached their pass */
     uint64_t passes[SHARDS_MAX];
 };
 

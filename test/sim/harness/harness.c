@@ -78,6 +78,7 @@ bool harness_open(struct harness *h, uint64_t seed, const struct node_options *o
         .seed = seed,
         .net_window_bytes = window,
         .net_whole = rng_below(&h->rng, 4) == 0 || options->has_whole_transfers,
+        .net_in_order = options->reads_in_order,
         .net_delay_min_ns = 100,
         .net_delay_max_ns = delays[rng_below(&h->rng, COUNT_OF(delays))],
     });

@@ -30,6 +30,7 @@ struct node_options {
     enum appendfsync appendfsync;
     bool is_ticking_fast;     /* hz 500 and continuous AOF rewrites */
     bool has_whole_transfers; /* what a client sends arrives in one piece; false: chosen by the seed */
+    bool reads_in_order;      /* a shard reads its sockets in the order of arrival; false: in any order */
     unsigned tick_us; /* what turns are charged for each reading of the tick counter; 0: chosen by the seed */
 };
 

@@ -266,8 +266,24 @@ static void shuffle(struct sim_io *s) {
     link_push_back(&s->streams, first);
 }
 
+static void sort_by_arrival(struct sim_io *s) {
+    for (size_t left = link_count(&s->streams); left > 0; left--) {
+        struct io_stream *first = NULL;
+        size_t seen = 0;
+        LINK_FOR_EACH (struct io_stream, stream, &s->streams, link)
+            if (seen++ < left && (first == NULL || io_sim_net__readable_at(end_of(s, stream)) <
+                                                       io_sim_net__readable_at(end_of(s, first))))
+                first = stream;
+        link_remove(&first->link);
+        link_push_back(&s->streams, &first->link);
+    }
+}
+
 static void poll_streams(struct sim_io *s) {
-    shuffle(s);
+    if (s->sim->options.net_in_order)
+        sort_by_arrival(s);
+    else
+        shuffle(s);
     LINK_FOR_EACH_SAFE (struct io_stream, stream, &s->streams, link) {
         poll_sends(s, stream);
         if (stream->flags & IO_STREAM_CLOSING) {
@@ -451,7 +467,7 @@ static enum err sim_stream_start(struct io *io, struct io_stream *stream) {
 }
 
 static void sim_stream_pause_or_resume(struct io *io, struct io_stream *stream) {
-    (void)stream; /* wants_bytes looks at the flag */
+    io->has_new_receiver |= wants_bytes(stream);
     sim_io_of(io)->is_due_known = false;
 }
 

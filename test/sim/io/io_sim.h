@@ -19,6 +19,7 @@ struct io_sim_options {
     /* The one-way delay of each chunk of data is uniform in this range; default 10 us to 200 us. */
     int64_t net_delay_min_ns;
     int64_t net_delay_max_ns;
+    bool net_in_order; /* a poll reports streams in the order of arrival, and not in a random one */
     /* Maximum unread bytes per direction; default 64 KiB. */
     size_t net_window_bytes;
     bool net_whole; /* transfers are neither split nor read in parts */
