@@ -34,8 +34,8 @@
  * A replica acknowledges only what it has applied and written to its AOF. Subscribers, MONITOR and a replica's readers
  * can see a write before that.
  *
- * The timeout is noticed at a tick, so UNCONFIRMED can come up to 0.2 seconds late at the default hz. A shutdown closes
- * the connection of a client whose reply still waits. */
+ * The timeout is noticed at a tick, so UNCONFIRMED can come up to 0.2 seconds late at the default hz. At a shutdown, a
+ * reply that still waits for either condition becomes that error, unless its connection closes first. */
 #include "shards/replication/primary/repl_commit.h"
 
 #include "core/base/dynarray.h"

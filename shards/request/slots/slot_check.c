@@ -207,11 +207,14 @@ static void put_script_error(enum redirect redirect, const struct command *comma
 bool slot_check_script_call(const struct exec *outer, struct slot_check_script *script,
                             const struct request *call, struct buf *error) {
     const struct shard *shard = outer->host;
-    unsigned mode = shard->current->slot_check & REQUEST_SLOT_MODES;
-    struct check check = check_of(call->command, 0, mode ? mode : REQUEST_SLOT_READONLY);
+    const struct request *r = shard->current;
+    struct check check = check_of(call->command, 0, r->slot_check & REQUEST_SLOT_MODES);
     check_add_keys(&check, call, NULL);
     if (!check.has_key)
         return true;
+    /* A request without keys has no mode. Its connection waits while it uses undeclared ones, so this is constant. */
+    if (r->slot_check == 0)
+        check.query.is_readonly = r->to.conn == NULL || r->to.conn->options.is_readonly;
     unsigned slot = check.query.slot;
     unsigned owner = shard_of_slot(shard->server, slot);
     if (outer->engines != NULL)

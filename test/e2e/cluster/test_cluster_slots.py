@@ -74,6 +74,8 @@ def check_replica(replica, primary):
            ("GET a", "MOVED"), ("""EVAL "return redis.call('get', KEYS[1])" 1 b""", b"1"), ('EVAL "#!lua\\nreturn 1" 1 b', moved),
            ("MULTI", "OK"), ("GET b", "QUEUED"), ("EXEC", [b"1"]), ("READWRITE", "OK"), ("GET b", moved),
            ("READONLY", "OK"), ("RESET", "RESET"), ("GET b", moved))
+    keyless, refused = """EVAL "return redis.call('get', 'b')" 0""", "ERR Script attempted to access a non local key"
+    expect(replica, *[(keyless, refused), ("READONLY", "OK"), (keyless, b"1"), ("READWRITE", "OK")] * 3)
 
 
 def check_open_slot(source, target):
