@@ -153,6 +153,11 @@ void config_get(const struct config *cfg, const struct bytes *patterns, size_t c
 }
 
 bool config_print_note(const struct config *cfg, unsigned id, struct buf *line_out) {
+    if (id == CONFIG_locale_collate && config_process(cfg)->locale_collate.is_missing) {
+        BUF_PUT_LIT(line_out,
+                    "The locale of 'locale-collate' is not installed, so strings are ordered by their bytes");
+        return true;
+    }
     if (!(config__rows[id].flags & CONFIG_ACCEPTED) || config__is_default(cfg, id))
         return false;
     buf_printf(line_out, "The directive '%s' is accepted but has no effect in this server%s", config_name(id),

@@ -131,6 +131,7 @@ extern const struct config__row config__rows[];
 
 extern const struct config__special config__special_rdma_bind;
 extern const struct config__special config__special_bind;
+extern const struct config__special config__special_locale_collate;
 extern const struct config__special config__special_repl_redis_modules;
 extern const struct config__special config__special_cluster_slot_stats_enabled;
 extern const struct config__special config__special_unixsocketperm;

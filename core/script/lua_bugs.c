@@ -16,6 +16,7 @@
  *   7923dbbf  unbounded recursion to name a field            lua_translate.c: hide_origin
  *   d1ee2a4d  a field of "_ENV" is called a global           lua_translate.c: hide_origin
  *   267ef461, 934fdd48  a constructor's counters overflow    lua_translate.c: parse_table
+ *   f623b969  equal collation of unequal lengths             script_vm.c: script_vm_collate
  *   603b2c64  a stale stack pointer after __concat           lua_operators_concat
  *
  * Debian 12 has patched 1f3c6f45 and 42d40581; the second patch causes 603b2c64. Scripts cannot reach the others:
@@ -26,7 +27,6 @@
  *   e288c5a9, 1b3f507f            the hook never yields
  *   a1f77a23                      the collector is never generational
  *   e282da49                      string.gmatch is that of lua_patterns.c
- *   f623b969                      strings are compared in the C locale
  *   196bb94d                      no function pops a luaL_Buffer with lua_settop
  *   2db966fc                      the registry has no loaded modules to search for a function's name
  *   f5e55be2                      there is no panic function, and scripts run protected

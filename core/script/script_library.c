@@ -356,9 +356,9 @@ bool script_library_run(struct script_vm *vm, struct script_run *run, struct byt
         lua_setupvalue(L, -2, 1); /* _ENV */
         vm->run = run;
         vm->loading = library_out;
-        vm->is_limited = true;
+        script_lua_enter(vm);
         is_fine = lua_pcall(L, 0, 0, 0) == 0;
-        vm->is_limited = false;
+        script_lua_leave(vm);
         vm->loading = NULL;
         vm->run = NULL;
         if (!is_fine)

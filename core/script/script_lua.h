@@ -73,6 +73,10 @@ static inline struct script_vm *script_lua_vm(lua_State *L) {
     return *(struct script_vm **)lua_getextraspace(L);
 }
 
+/* Call when the VM begins and ceases to run Lua code on this thread. Sets vm->is_limited. */
+void script_lua_enter(struct script_vm *vm);
+void script_lua_leave(struct script_vm *vm);
+
 /* Pushes {err = text}; `text` starts with the error code. */
 void script_lua_push_error(lua_State *L, struct bytes text);
 

@@ -49,6 +49,30 @@ static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes)
     return now;
 }
 
+/* The host of the VM whose code runs on this thread, or NULL. Lua passes no state to strcoll. */
+static thread_local const struct script_host *vm_running_host;
+
+void script_lua_enter(struct script_vm *vm) {
+    vm->is_limited = true;
+    vm_running_host = &vm->host;
+}
+
+void script_lua_leave(struct script_vm *vm) {
+    vm->is_limited = false;
+    vm_running_host = NULL;
+}
+
+LUA_WRAP(strcoll, int, script_vm_collate, const char *, const char *);
+
+/* After a tie, Lua 5.4.4 skips the length of `a` in both strings. So a tie must mean equal lengths. */
+ATTR_USED int script_vm_collate(const char *a, const char *b) {
+    const struct script_host *host = vm_running_host;
+    if (host == NULL || host->collate == NULL)
+        return strcmp(a, b);
+    int order = host->collate(host->ctx, a, b);
+    return order != 0 || strlen(a) == strlen(b) ? order : strcmp(a, b);
+}
+
 /* `at` is NULL if a C function has done the work of many instructions (lua_compat51_run_hook). */
 static void vm_hook(lua_State *L, lua_Debug *at) {
     struct script_vm *vm = script_lua_vm(L);
@@ -324,7 +348,7 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
     if (vm->used_bytes > vm->limit_bytes / 4 || lib_get_allocator_real(vm->L, &ctx) != vm_allocate ||
         lua_gc(vm->L, LUA_GCISRUNNING) != 1 || vm_has_changed_variables(vm->run))
         return NULL;
-    vm->is_limited = false;
+    script_lua_leave(vm);
     lua_rawgeti(vm->L, LUA_REGISTRYINDEX, vm->globals);
     for (size_t i = 0; i < COUNT_OF(thread->lists) && !vm->run->is_function; i++) {
         lua_getfield(vm->L, -1, vm_list_names[i]);
@@ -359,7 +383,7 @@ void script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
     vm->limit_bytes = vm->max_bytes;
     vm->max_bytes = thread->max_bytes;
     vm_swap_buffers(vm, thread);
-    vm->is_limited = true;
+    script_lua_enter(vm);
 }
 
 /* ---- running ---- */
@@ -413,9 +437,9 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
         vm->max_bytes += vm->used_bytes - held_bytes;
     vm->max_bytes += run->spare_bytes;
 
-    vm->is_limited = true;
+    script_lua_enter(vm);
     int status = lua_pcall(L, run->is_function ? 2 : 0, 1, 1);
-    vm->is_limited = false;
+    script_lua_leave(vm);
     vm_find_changes(vm, run);
     if (LIKELY(run->stop == SCRIPT_RUNNING && status == 0)) {
         script_lua_reply(vm, L, run->x->out);

@@ -102,6 +102,8 @@ struct script_host {
     /* The ACL check of redis.acl_check_cmd. */
     bool (*may_call)(void *ctx, struct script_run *run, const struct command *command, int argc,
                      const struct bytes *argv);
+    /* Orders two strings for `<` and table.sort, like strcoll. NULL: like strcmp. */
+    int (*collate)(void *ctx, const char *a, const char *b);
     /* A line for the server's log; level 0 (debug) to 3 (warning). */
     void (*log)(void *ctx, int level, struct bytes text);
     /* Called every SCRIPT_HOOK_INSTRUCTIONS instructions, when is_due says so, and after a command that set

@@ -164,6 +164,7 @@ SPECIAL_VALUES = {
     "cluster-slot-stats-enabled": "yes, no, cpu, net, mem",
     "db-maxmemory": "database, size and policy",
     "bind": "addresses",
+    "locale-collate": "name of a locale",
     "rdma-bind": "addresses",
     "repl-redis-modules": "names",
     "replicaof": "host and port, or `no one`",

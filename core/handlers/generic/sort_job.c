@@ -6,7 +6,9 @@
  *       to the reply or the new list.
  *
  * The sort is a stable merge sort, which matches Redis built with glibc. Equal numeric weights are ordered by
- * element, so the result does not depend on the encoding. ALPHA compares bytewise, like Redis in the "C" locale.
+ * element, so the result does not depend on the encoding. As in Redis, ALPHA follows locale-collate and ignores
+ * what comes after a zero byte. With STORE it compares all bytes instead, so that replicas and the AOF do not depend on
+ * the locale.
  *
  * Elements are copied so that later lookups and STORE, which may access the sorted key itself, cannot invalidate
  * them. The copy costs less than the reply. */
@@ -14,6 +16,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/config_locale.h"
 #include "core/config/sections/cluster.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/fields/cmd_fields.h"
@@ -23,6 +26,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+enum { COLLATED_NS = 50, COLLATED_NS_PER_BYTE = 10 };
 enum { COMPARED_BYTES_PER_NS = 16, REACHED_KEYS_MAX = 128, REACHED_BYTES_MAX = 64 << 10 };
 
 struct sort_item {
@@ -221,6 +225,34 @@ static bool parse_weights(struct sort_job *job, struct exec *x) {
     return true;
 }
 
+/* Ends each weight at its first zero byte. Returns false if the command must stop. */
+static bool cut_weights(struct sort_job *job, struct exec *x) {
+    for (struct sort_item *item = job->items; item < job->items + job->item_count; item++) {
+        if (item->weight.len != 0)
+            item->weight.len = strnlen(item->weight.ptr, item->weight.len);
+        if (!exec_spend(x, (int64_t)(item->weight.len / COMPARED_BYTES_PER_NS)))
+            return false;
+    }
+    return true;
+}
+
+static const char *as_c_string(struct buf *scratch, struct bytes text) {
+    scratch->len = 0;
+    buf_put_bytes(scratch, text);
+    buf_put_char(scratch, '\0');
+    return scratch->ptr;
+}
+
+/* Like is_in_order, for two items with weights under job->is_collated. */
+static bool collates_in_order(struct sort_job *job, struct exec *x, const struct sort_item *a,
+                              const struct sort_item *b) {
+    if (!exec_spend(x, COLLATED_NS + COLLATED_NS_PER_BYTE * (int64_t)(a->weight.len + b->weight.len)))
+        return true;
+    int order = config_locale_compare(x->engine->config, as_c_string(&job->texts[0], a->weight),
+                                      as_c_string(&job->texts[1], b->weight));
+    return job->plan.is_desc ? order >= 0 : order <= 0;
+}
+
 /* With ALPHA, a missing weight sorts first. */
 static int compare_items(const struct sort_plan *plan, const struct sort_item *a, const struct sort_item *b) {
     int order;
@@ -253,29 +285,31 @@ static uint64_t prefix_of(const struct sort_plan *plan, const struct sort_item *
 
 /* True if `a` may stay before `b`. Always true for equal prefixes once the command must stop, which ends the sort
  * soon. */
-static bool is_in_order(const struct sort_plan *plan, struct exec *x, const struct sort_key *a,
+static bool is_in_order(struct sort_job *job, struct exec *x, const struct sort_key *a,
                         const struct sort_key *b) {
     if (a->prefix != b->prefix)
         return a->prefix < b->prefix;
+    if (job->is_collated && a->item->has_weight && b->item->has_weight)
+        return collates_in_order(job, x, a->item, b->item);
     return !exec_spend(x, (int64_t)(a->item->weight.len / COMPARED_BYTES_PER_NS)) ||
-           compare_items(plan, a->item, b->item) <= 0;
+           compare_items(&job->plan, a->item, b->item) <= 0;
 }
 
 /* Sorts keys[0..count). `spare` must hold count / 2 keys. */
-static void merge_sort(const struct sort_plan *plan, struct exec *x, struct sort_key *keys,
-                       struct sort_key *spare, size_t count) {
+static void merge_sort(struct sort_job *job, struct exec *x, struct sort_key *keys, struct sort_key *spare,
+                       size_t count) {
     if (count < 2)
         return;
     size_t half = count / 2;
-    merge_sort(plan, x, keys, spare, half);
-    merge_sort(plan, x, keys + half, spare, count - half);
-    if (is_in_order(plan, x, &keys[half - 1], &keys[half]))
+    merge_sort(job, x, keys, spare, half);
+    merge_sort(job, x, keys + half, spare, count - half);
+    if (is_in_order(job, x, &keys[half - 1], &keys[half]))
         return;
     memcpy(spare, keys, half * sizeof *keys);
     size_t left = 0;
     size_t right = half;
     for (size_t to = 0; left < half; to++) {
-        bool is_left = right == count || is_in_order(plan, x, &spare[left], &keys[right]);
+        bool is_left = right == count || is_in_order(job, x, &spare[left], &keys[right]);
         keys[to] = is_left ? spare[left++] : keys[right++];
     }
 }
@@ -286,8 +320,9 @@ static void sort_items(struct sort_job *job, struct exec *x) {
         return;
     struct sort_key *keys = mem_alloc((count + count / 2) * sizeof *keys);
     for (size_t i = 0; i < count; i++)
-        keys[i] = (struct sort_key){prefix_of(&job->plan, &job->items[i]), &job->items[i]};
-    merge_sort(&job->plan, x, keys, keys + count, count);
+        keys[i] =
+            (struct sort_key){job->is_collated ? 0 : prefix_of(&job->plan, &job->items[i]), &job->items[i]};
+    merge_sort(job, x, keys, keys + count, count);
     /* Moves the items along each cycle of the permutation. A key that points to its own place is done. */
     for (size_t start = 0; start < count; start++) {
         struct sort_item first = job->items[start];
@@ -306,6 +341,11 @@ bool sort_job_sort(struct sort_job *job, struct exec *x) {
         return true;
     if (!job->plan.is_alpha && !parse_weights(job, x))
         return false;
+    if (job->plan.is_alpha && !job->plan.store_at) {
+        job->is_collated = config_locale_collates(x->engine->config);
+        if (!cut_weights(job, x))
+            return false;
+    }
     sort_items(job, x);
     return !exec_is_stopped(x);
 }
@@ -454,6 +494,8 @@ void sort_job_deinit(struct sort_job *job) {
     sort_plan_deinit(&job->plan);
     arena_deinit(&job->arena);
     buf_deinit(&job->key);
+    buf_deinit(&job->texts[0]);
+    buf_deinit(&job->texts[1]);
     mem_free(job->items);
     *job = (struct sort_job){0};
 }

@@ -20,7 +20,9 @@ struct sort_job {
     size_t item_count;
     size_t from; /* LIMIT selects the sorted items[from..to) */
     size_t to;
-    struct buf key; /* scratch space for the key name of a pattern lookup */
+    struct buf key;      /* scratch space for the key name of a pattern lookup */
+    bool is_collated;    /* the weights are compared in the configured locale, and not by their bytes */
+    struct buf texts[2]; /* with is_collated: scratch space for two weights as C strings */
 };
 
 bool sort_job_begin(struct sort_job *job, struct exec *x) ATTR_MUST_USE;

@@ -35,6 +35,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
+#include "core/config/config_locale.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/scripts.h"
 #include "core/config/version.h"
@@ -239,6 +240,10 @@ static bool scripting_may_call(void *ctx, struct script_run *run, const struct c
     return acl_enforce_is_allowed(shard, shard->current->user, &acl_request);
 }
 
+static int scripting_collate(void *ctx, const char *a, const char *b) {
+    return config_locale_compare(((const struct shard *)ctx)->engine.config, a, b);
+}
+
 static void scripting_log(void *ctx, int level, struct bytes text) {
     const struct shard *shard = ctx;
     enum loglevel loglevel = (enum loglevel)(LOGLEVEL_DEBUG + level);
@@ -280,6 +285,7 @@ static struct script_host scripting_host(struct shard *shard) {
         .take_random = scripting_take_random,
         .call = scripting_call,
         .may_call = scripting_may_call,
+        .collate = scripting_collate,
         .log = scripting_log,
         .must_stop = scripting_must_stop,
         .is_due = scripting_is_due,

@@ -159,6 +159,7 @@ static const char *other_value(unsigned id) {
         {CONFIG_ts_chunk_size_bytes, "48"},
         {CONFIG_ts_ignore_max_val_diff, "0.5"},
         {CONFIG_priority_subnets, "10.0.0.0/8, ::1"},
+        {CONFIG_locale_collate, "POSIX"},
         {CONFIG_ts_compaction_policy, "avg:1M:30d;max:1h:0d"},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++)

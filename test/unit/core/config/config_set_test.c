@@ -272,7 +272,7 @@ Test(config_set, only_passwords_may_contain_nul) {
     struct buf error;
     buf_init(&error);
     cr_expect(!config_set(&cfg, &pairs[1], 1, NULL, &changed, &error));
-    cr_expect_null(config_process(&cfg)->locale_collate);
+    cr_expect_str_empty(config_process(&cfg)->locale_collate.name);
     cr_expect(config_set(&cfg, &pairs[0], 1, NULL, &changed, &error));
     cr_expect_eq(config_security(&cfg)->requirepass.len, 3);
     cr_expect_eq(memcmp(config_security(&cfg)->requirepass.ptr, "a\0b", 3), 0);
