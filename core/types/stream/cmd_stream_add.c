@@ -95,7 +95,6 @@ static bool resolve_limit(struct exec *x, struct add_args *args) {
             x, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
     if (exec_is_replay(x)) { /* propagated trims are exact */
         trim->limit = 0;
-        trim->is_exhaustive = x->is_own_effect && trim->by == STREAM_TRIM_MAXLEN;
         return true;
     }
     if (args->is_limit_given)
@@ -514,6 +513,22 @@ static bool check_setid(struct exec *x, const struct stream *s, const struct set
     return true;
 }
 
+/* Lowers each group's entries_read to the stream's entries_added. Servers before Redis 8.12 do not, so each change has
+ * an effect of its own. */
+static void clamp_groups(struct key_view *kv) {
+    const struct stream *s = cmd_stream(kv);
+    uint64_t changes = *effect_dirty_counter(kv);
+    struct ordset_iter pos;
+    for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos)) {
+        if (stream_group_at(item)->entries_read <= (int64_t)s->entries_added)
+            continue;
+        struct stream_group *g = stream_find_group(s, stream_group_at(item)->name);
+        g->entries_read = (int64_t)s->entries_added;
+        cmd_stream_effect_cursor(kv, g);
+    }
+    *effect_dirty_counter(kv) = changes;
+}
+
 /* XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id] */
 void cmd_xsetid(struct exec *x) {
     struct setid_args args;
@@ -528,6 +543,7 @@ void cmd_xsetid(struct exec *x) {
         return;
     struct stream *s = cmd_stream(&kv);
     stream_drop_tombstones_after(s, args.id);
+    bool is_lowered = args.added != -1 && (uint64_t)args.added < s->entries_added;
     s->last_id = args.id;
     if (args.added != -1)
         s->entries_added = (uint64_t)args.added;
@@ -536,6 +552,10 @@ void cmd_xsetid(struct exec *x) {
     cmd_stream_changed(&kv);
     kv.is_metadata_only = true;
     effect_put_verbatim(&kv);
+    if (is_lowered) {
+        clamp_groups(&kv);
+        cmd_stream_changed(&kv);
+    }
     exec_event(&kv, EVENT_STREAM, "xsetid");
     resp_ok(x->out);
 }

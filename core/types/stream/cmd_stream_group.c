@@ -82,7 +82,7 @@ static bool arg_last_id(struct exec *x, const struct key_view *kv, bool is_bound
 }
 
 /* Limits ENTRIESREAD from a client to the number of entries that were ever added. As in Redis, the counter can still
- * exceed that number after further reads or XSETID. So an effect that Basalt has propagated is not limited: it must
+ * exceed that number after further reads. So an effect that Basalt has propagated is not limited: it must
  * restore the counter exactly. */
 static int64_t clamp_entries_read(const struct exec *x, const struct stream *s, int64_t entries_read) {
     if (exec_is_basalt_effect(x))

@@ -278,6 +278,8 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
             break;
         if (how->limit != 0 && deleted + head.live > how->limit)
             break;
+        if (how->refs == STREAM_ACKED && stream_is_unread(s, first))
+            break; /* so are all later entries */
         bool is_whole = can_trim_whole_node(s, node, head.live, how);
         if (is_whole && how->refs == STREAM_KEEPREF) {
             node_remove(s, node);
@@ -286,7 +288,8 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
         } else if (how->refs != STREAM_KEEPREF || !how->is_approx) {
             deleted += trim_node(s, node, how);
         }
-        if (!is_whole && !how->is_exhaustive) /* as in Redis, stop even if ACKED has kept entries */
+        bool may_have_kept = how->refs == STREAM_ACKED && how->by == STREAM_TRIM_MAXLEN;
+        if (!is_whole && !may_have_kept)
             break;
         node = ordset_seek_ge(&s->log, &first, &pos);
         if (node != NULL && stream_id_compare(node->first, first) == 0)

@@ -94,9 +94,6 @@ struct stream_trim {
     enum { STREAM_TRIM_NONE, STREAM_TRIM_MAXLEN, STREAM_TRIM_MINID } by;
     enum stream_refs refs;
     bool is_approx; /* "~": with KEEPREF, only whole nodes are removed */
-    /* If set, MAXLEN with ACKED continues in later nodes until the length is reached. Only the replay of Basalt's own
-     * AOF sets it, because older AOFs can contain such trims. */
-    bool is_exhaustive;
     /* With ACKED, receives the highest deleted ID, if any. May be NULL. */
     struct stream_id *last_deleted_out;
     uint64_t limit;          /* maximum entries to remove; 0: no limit */

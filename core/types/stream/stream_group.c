@@ -266,6 +266,14 @@ const struct ordset *stream_by_time(struct stream_group *g) {
 
 /* ---- entries and groups ---- */
 
+bool stream_is_unread(const struct stream *s, struct stream_id id) {
+    struct ordset_iter pos;
+    for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos))
+        if (stream_id_compare(id, stream_group_at(item)->last_id) > 0)
+            return true;
+    return false;
+}
+
 bool stream_is_referenced(const struct stream *s, struct stream_id id) {
     struct ordset_iter pos;
     for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos)) {

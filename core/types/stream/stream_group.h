@@ -76,8 +76,11 @@ void stream_remove_group(struct stream *s, struct stream_group *g);
 bool stream_group_deliver(const struct stream *s, struct stream_group *g, struct stream_id id);
 
 /* Counts the entries not yet delivered to the group; false if that cannot be determined. The count can be negative
- * after XSETID has lowered the number of added entries. */
+ * if a client has set entries_read too high. */
 bool stream_group_lag(const struct stream *s, const struct stream_group *g, int64_t *lag_out);
+
+/* True if some group has yet to be delivered the entry with this ID. */
+bool stream_is_unread(const struct stream *s, struct stream_id id);
 
 /* Dereferences an item of s->groups or g->consumers. */
 struct stream_group *stream_group_at(const void *item);

@@ -27,6 +27,7 @@ def stream(server):
     (f"{READ_ONE} ; XADD s MINID 3 4 f v ; {READ_ONE}", 3, 1),
     ("XGROUP CREATE s h 0 ENTRIESREAD 99", 3, 3),
     ("XGROUP SETID s g $ ENTRIESREAD 99", 3, 0),
+    (f"{READ} ; XTRIM s MAXLEN 1 ; XSETID s 3 ENTRIESADDED 1", 1, 0),  # Redis 8.12.2
 ])
 def test_group_counters(stream, lines, entries_read, lag):
     group = pairs(last_reply(stream, lines + " ; XINFO GROUPS s")[-1])
@@ -55,10 +56,12 @@ def test_stream_options(stream, lines, expected):
     assert last_reply(stream, lines) == expected
 
 
-def test_acked_trimming_stops_at_the_node_that_would_reach_maxlen(new_server):
+@pytest.mark.parametrize("trim", ["XTRIM s MAXLEN 3 ACKED", "XTRIM s MAXLEN ~ 3 ACKED", "XADD s MAXLEN 4 ACKED 0-6 f v"])
+def test_acked_trimming_goes_past_a_node_of_pending_entries(new_server, trim):
+    """Redis 8.12.2"""
     client = new_server(args={"stream-node-max-entries": 3}).client()
-    client.pipeline(*["XADD s 0-* f v"] * 5, "XGROUP CREATE s g 0", READ, "XACK s g 0-2 0-5")
-    assert client.do("XTRIM s MAXLEN 3 ACKED") == 1
+    client.pipeline(*["XADD s 0-* f v"] * 5, "XGROUP CREATE s g 0", READ, "XACK s g 0-2 0-5", trim)
+    assert [entry[0] for entry in client.do("XRANGE s - 0-5")] == [b"0-1", b"0-3", b"0-4"]
 
 
 def test_idmpauto_derives_the_same_iid_as_redis(client):
