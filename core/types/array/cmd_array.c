@@ -12,7 +12,6 @@
 #include "core/types/array/errors.def"
 
 enum {
-    RANGE_COUNT_MAX = 1000000, /* ARGETRANGE replies even for empty positions */
     PREFETCH_COUNT_MIN = 1024, /* a smaller array has only a few leaves */
 };
 
@@ -183,8 +182,8 @@ void cmd_argetrange(struct exec *x) {
     if (a == NULL)
         return;
     uint64_t count = (from <= to ? to - from : from - to) + 1;
-    if (count > RANGE_COUNT_MAX) {
-        resp_errorf(x->out, "ERR range exceeds maximum of %d items", RANGE_COUNT_MAX);
+    if (count > CMD_ARRAY_POSITIONS_MAX) {
+        resp_errorf(x->out, "ERR range exceeds maximum of %d items", CMD_ARRAY_POSITIONS_MAX);
         return;
     }
     resp_array(x->out, count);

@@ -4,7 +4,10 @@
 #include "core/handlers/cmd.h"
 #include "core/types/array/array.h"
 
-enum { CMD_ARRAY_ARGS_KEPT = 128 }; /* indexes or values of a command that are kept on the stack */
+enum {
+    CMD_ARRAY_ARGS_KEPT = 128,         /* indexes or values of a command that are kept on the stack */
+    CMD_ARRAY_POSITIONS_MAX = 1000000, /* of a reply that also has the empty positions */
+};
 
 /* Parses argv[i] as an index. */
 bool cmd_array_arg_index(struct exec *x, int i, uint64_t *index_out) ATTR_MUST_USE;

@@ -81,7 +81,7 @@ void cmd_arseek(struct exec *x) {
 /* Replies with the `count` positions before the insert position, continuing at the end of the array after index 0. */
 static void reply_recent(struct exec *x, const struct array *a, uint64_t count, bool is_newest_first) {
     uint64_t length = sparse_array_length(&a->elements);
-    uint64_t end = a->next == 0 ? length : a->next;
+    uint64_t end = a->next == 0 ? length : MIN_OF(a->next, length);
     uint64_t wrapped = count > end ? count - end : 0;
     uint64_t oldest = end - (count - wrapped);
     if (is_newest_first)
@@ -114,7 +114,11 @@ void cmd_arlastitems(struct exec *x) {
     const struct array *a = cmd_array_open_read(x);
     if (a == NULL)
         return;
-    uint64_t count = MIN_OF((uint64_t)wanted, a->elements.count);
+    uint64_t count = MIN_OF((uint64_t)wanted, sparse_array_length(&a->elements));
+    if (count > MAX_OF(a->elements.count, CMD_ARRAY_POSITIONS_MAX)) {
+        resp_errorf(x->out, "ERR count exceeds maximum of %d items", CMD_ARRAY_POSITIONS_MAX);
+        return;
+    }
     resp_array(x->out, count);
     if (count != 0)
         reply_recent(x, a, count, x->argc == 4);
