@@ -11,7 +11,8 @@
  *     0  2  8 10
  *
  * The choice of step, the skipped neighbours and the cell order match Redis, because they determine the order of
- * unsorted replies.
+ * unsorted replies. A point at the greatest longitude or latitude has a column or row one past the grid. Redis's cells
+ * can miss it, so the cells that lie at the same place follow them.
  *
  * Cost: nine seeks, and one distance per point in the cells, which cover about ten times the shape's area. */
 #include "core/ds/geohash.h"
@@ -282,8 +283,33 @@ static struct geohash_range cell_range(struct cell cell) {
     return (struct geohash_range){bits << shift, (bits + 1) << shift};
 }
 
+struct cover {
+    struct cell cells[GEOHASH_RANGES_MAX];
+    unsigned count;
+};
+
+static void cover_add(struct cover *cover, struct cell cell) {
+    for (unsigned i = 0; i < cover->count; i++)
+        if (cover->cells[i].column == cell.column && cover->cells[i].row == cell.row)
+            return; /* on a coarse grid, cells repeat */
+    must(cover->count < GEOHASH_RANGES_MAX);
+    cover->cells[cover->count++] = cell;
+}
+
+/* The column past the grid lies where the first one begins, and the row past it where the last one ends. */
+static void cover_add_edges(struct cover *cover) {
+    for (unsigned i = 0; i < cover->count; i++) {
+        struct cell cell = cover->cells[i];
+        uint32_t past = (uint32_t)1 << cell.step;
+        if (cell.column == 0 || cell.column == past)
+            cover_add(cover, (struct cell){past - cell.column, cell.row, cell.step});
+        if (cell.row == past - 1)
+            cover_add(cover, (struct cell){cell.column, past, cell.step});
+    }
+}
+
 unsigned geohash_cover(const struct geohash_shape *shape,
-                       struct geohash_range ranges_out[GEOHASH_CELLS_MAX]) {
+                       struct geohash_range ranges_out[GEOHASH_RANGES_MAX]) {
     static const struct {
         int columns;
         int rows;
@@ -293,7 +319,7 @@ unsigned geohash_cover(const struct geohash_shape *shape,
     struct cell centre = centre_cell(shape, &bounds);
     struct bounds middle = cell_bounds(centre);
     bool may_skip = centre.step >= 2; /* at step 1, opposite neighbours are the same cell */
-    unsigned count = 0;
+    struct cover cover = {0};
     for (unsigned i = 0; i < GEOHASH_CELLS_MAX; i++) {
         int columns = order[i].columns;
         int rows = order[i].rows;
@@ -301,19 +327,16 @@ unsigned geohash_cover(const struct geohash_shape *shape,
                           (rows > 0 && middle.lat_max > bounds.lat_max) ||
                           (columns < 0 && middle.lon_min < bounds.lon_min) ||
                           (columns > 0 && middle.lon_max > bounds.lon_max);
-        if (may_skip && is_outside)
-            continue;
-        struct geohash_range range = cell_range(neighbour(centre, columns, rows));
-        bool is_duplicate = false; /* on a coarse grid, cells repeat */
-        for (unsigned j = 0; j < count; j++)
-            is_duplicate = is_duplicate || ranges_out[j].from == range.from;
-        if (!is_duplicate)
-            ranges_out[count++] = range;
+        if (!may_skip || !is_outside)
+            cover_add(&cover, neighbour(centre, columns, rows));
     }
+    cover_add_edges(&cover);
+    for (unsigned i = 0; i < cover.count; i++)
+        ranges_out[i] = cell_range(cover.cells[i]);
 #if BASALT_HOSTILE
-    geohash_check(shape, ranges_out, count);
+    geohash_check(shape, ranges_out, cover.count);
 #endif
-    return count;
+    return cover.count;
 }
 
 unsigned geohash_cover_circle(const struct geohash_shape *circle,
@@ -340,7 +363,7 @@ unsigned geohash_cover_circle(const struct geohash_shape *circle,
 }
 
 void geohash_check(const struct geohash_shape *shape, const struct geohash_range *ranges, unsigned count) {
-    must(count >= 1 && count <= GEOHASH_CELLS_MAX);
+    must(count >= 1 && count <= GEOHASH_RANGES_MAX);
     uint64_t size = ranges[0].to - ranges[0].from;
     uint64_t centre = shape->vertices != NULL ? ranges[0].from : geohash_encode(shape->centre);
     must(__builtin_popcountll(size) == 1 && __builtin_ctzll(size) % 2 == 0);

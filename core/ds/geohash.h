@@ -11,6 +11,7 @@ enum {
     GEOHASH_STEP_MAX = 26, /* bits per coordinate */
     GEOHASH_TEXT_BYTES = 11,
     GEOHASH_CELLS_MAX = 9,
+    GEOHASH_RANGES_MAX = 16, /* those cells, and one more column and row at the edges of the grid */
 };
 
 #define GEOHASH_LON_MAX 180.0
@@ -70,9 +71,10 @@ struct geohash_shape geohash_polygon(const struct geohash_point *vertices, size_
 /* True if the point is inside the shape; *distance_out is then its distance from the centre. */
 bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point point, double *distance_out);
 
-/* Computes up to GEOHASH_CELLS_MAX ranges that cover the shape and returns their number. They may include points
- * outside it. Order: centre, north, south, east, west, corners. */
-unsigned geohash_cover(const struct geohash_shape *shape, struct geohash_range ranges_out[GEOHASH_CELLS_MAX]);
+/* Computes up to GEOHASH_RANGES_MAX ranges that cover the shape and returns their number. They may include points
+ * outside it. Order: centre, north, south, east, west, corners, edges of the grid. */
+unsigned geohash_cover(const struct geohash_shape *shape,
+                       struct geohash_range ranges_out[GEOHASH_RANGES_MAX]);
 
 /* Like geohash_cover, for a circle and for hashes from geohash_encode_in_grid. The ranges are in any order. Unlike
  * Redis's choice of cells, which geohash_cover follows, they miss no point near a pole or the antimeridian. */

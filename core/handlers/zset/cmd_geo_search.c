@@ -258,7 +258,7 @@ static void list_add(struct geo_list *list, struct geo_point *point, struct byte
 
 /* Collects up to `max` members that lie inside the shape. Ends early if the command must stop. */
 static void search(struct exec *x, const struct geo_query *q, size_t max, struct geo_list *list) {
-    struct geohash_range ranges[GEOHASH_CELLS_MAX];
+    struct geohash_range ranges[GEOHASH_RANGES_MAX];
     struct geohash_shape shape = q->shape; /* in metres */
     shape.radius *= q->metres;
     shape.width *= q->metres;
