@@ -66,12 +66,9 @@ enum { JSON_PATH_STEP_WORK = 6 }; /* estimated nanoseconds */
 
 /* The inputs and results of json_path_find. Zero the struct, and then set the inputs: the fields up to count_max. */
 struct json_matches {
-    bool wants_places;  /* record where each match is, for json_matches_place */
-    bool wants_parents; /* match the path without its last path segment */
-    bool wants_one;     /* stop at the first match */
-    /* Follow RedisJSON 8.8 where it contradicts the RFC: an index before the start selects the first element, absent
-     * values are unequal, false is less than true, and containers have no order. */
-    bool is_like_redis;
+    bool wants_places;     /* record where each match is, for json_matches_place */
+    bool wants_parents;    /* match the path without its last path segment */
+    bool wants_one;        /* stop at the first match */
     struct budget *budget; /* also pays for the steps, and sets steps_left to 0 when it ends; may be NULL */
     uint64_t steps_left;   /* the work allowed; a step is about one value visited */
     uint64_t count_max;    /* the most matches allowed */

@@ -9,10 +9,9 @@
  * The functions that walk return false to stop: the sink needs no more values, or the work limit (steps_left) is
  * reached.
  *
- * Where RedisJSON departs from the RFC, this follows the RFC: an index before the start matches nothing, two absent
- * values are equal, < of booleans is false, and <= of equal arrays or objects is true. Only for a command from its
- * primary does a replica follow Redis. Regular expressions have Perl's syntax without back references and lookaround,
- * and an invalid one matches nothing. */
+ * Where RedisJSON departs from the RFC, this follows RedisJSON: an index before the start selects the first element,
+ * absent values are unequal, false is less than true, and containers have no order. Regular expressions have Perl's
+ * syntax without back references and lookaround, and an invalid one matches nothing. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/ds/regex.h"
@@ -135,10 +134,10 @@ static bool select_items(struct sink *sink, const struct json_part *selector, ui
     if (selector->kind == PART_SLICE)
         return !is_array || select_slice(sink, selector, next, trail);
     if (selector->kind == PART_INDEX) {
-        int64_t index = selector->start + (selector->start < 0 ? json_value_count(v) : 0);
-        index = index < 0 && sink->run->matches->is_like_redis ? 0 : index;
-        return !is_array || index < 0 || index > UINT32_MAX ||
-               !json_value_find_index(v, (uint32_t)index, &it) || visit_item(sink, next, trail, &it);
+        int64_t index =
+            selector->start < 0 ? MAX_OF(selector->start + json_value_count(v), 0) : selector->start;
+        return !is_array || index > UINT32_MAX || !json_value_find_index(v, (uint32_t)index, &it) ||
+               visit_item(sink, next, trail, &it);
     }
     for (json_iter_init(&it, v, 0, NULL); json_iter_next(&it);) {
         bool is_selected =
@@ -246,7 +245,7 @@ static bool is_less(struct run *run, const struct json_value *a, const struct js
     if (json_value_is_number(a) && json_value_is_number(b))
         return json_value_compare_numbers(a, b) < 0;
     if (a->tag == JSON_TAG_FALSE && b->tag == JSON_TAG_TRUE)
-        return run->matches->is_like_redis;
+        return true;
     return json_value_kind(a) == JSON_STRING && json_value_kind(b) == JSON_STRING &&
            spend(run, json_value_string(a).len / SCANNED_BYTES_PER_STEP) &&
            bytes_compare(json_value_string(a), json_value_string(b)) < 0;
@@ -258,8 +257,8 @@ static bool holds(struct run *run, const struct json_part *part, const struct js
     bool may_equal = kind == PART_EQUAL || kind == PART_LESS_EQUAL || kind == PART_GREATER_EQUAL;
     uint64_t steps = 0;
     if (a == NULL || b == NULL)
-        return may_equal && a == b && !run->matches->is_like_redis;
-    if (run->matches->is_like_redis && kind != PART_EQUAL && json_value_is_container(a))
+        return false;
+    if (kind != PART_EQUAL && json_value_is_container(a))
         return false;
     if (kind >= PART_MATCH)
         return json_value_kind(a) == JSON_STRING && json_value_kind(b) == JSON_STRING &&

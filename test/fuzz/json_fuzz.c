@@ -26,13 +26,11 @@ static struct json_doc parse_and_write(struct bytes text, struct buf *written) {
 }
 
 /* Returns false if the path is invalid or too costly. Deinitialise the matches in any case. */
-static bool find(struct json_doc doc, struct bytes text, bool is_like_redis,
-                 struct json_matches *matches_out) {
+static bool find(struct json_doc doc, struct bytes text, struct json_matches *matches_out) {
     struct json_path path;
     struct buf why = {0};
     *matches_out = (struct json_matches){
         .wants_places = true,
-        .is_like_redis = is_like_redis,
         .steps_left = FUZZ_STEPS_MAX,
         .count_max = FUZZ_MATCHES_MAX,
     };
@@ -68,13 +66,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         return 0;
     json_doc_free(parse_and_write(buf_bytes(&first), &second));
     must(bytes_equal(buf_bytes(&first), buf_bytes(&second)));
-    for (int is_like_redis = 0; is_like_redis <= 1; is_like_redis++) {
-        struct json_matches matches;
-        bool is_found = find(doc, path, is_like_redis, &matches);
-        for (size_t i = 0; is_found && i < matches.count; i++)
-            check_match(doc, &matches, i);
-        json_matches_deinit(&matches);
-    }
+    struct json_matches matches;
+    bool is_found = find(doc, path, &matches);
+    for (size_t i = 0; is_found && i < matches.count; i++)
+        check_match(doc, &matches, i);
+    json_matches_deinit(&matches);
     json_doc_free(doc);
     buf_deinit(&first);
     buf_deinit(&second);

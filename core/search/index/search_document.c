@@ -64,7 +64,6 @@ static bool find_in_json(struct search_reader *reader, struct search_document do
         return false;
     reader->path_steps_max = steps_max_of(document);
     uint64_t steps = reader->path_steps_max - reader->path_steps;
-    matches->is_like_redis = true;
     matches->steps_left = steps;
     matches->count_max = reader->path_steps_max / PATH_STEPS_PER_BYTE;
     reader->is_over_limit = !json_path_find(path, json_doc_root(json_doc_of(document.entry, 0)), matches);

@@ -72,7 +72,6 @@ bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key
     if (entry_type(call->kv.entry) != VALUE_JSON)
         return false;
     call->doc = json_doc_of(call->kv.entry, call->doc.seed);
-    call->matches.is_like_redis = exec_is_replay(x);
     json_call_grant_steps(call, json_base_steps(x));
     return true;
 }
