@@ -95,12 +95,13 @@ static struct clause *parse_field(struct search_parser *p) {
         query__add_text_field(&fields, query__field(p, &name, SEARCH_TEXT));
         name = query__expect(p, query__is_at(p, TOKEN_NUMBER) ? TOKEN_NUMBER : TOKEN_WORD);
     }
-    query__any_field(p, &name); /* an unknown field is reported before a missing ":" */
+    bool is_known =
+        query__any_field(p, &name) != NULL; /* an unknown field is reported before a missing ":" */
     query__expect(p, ':');
-    if (!is_list && query__accept(p, '{'))
-        return query__tags(p, &name);
-    if (!is_list && query__accept(p, '['))
-        return query__range(p, &name);
+    if (!is_list && (query__is_at(p, '{') || query__is_at(p, '['))) {
+        struct clause *clause = query__take(p).kind == '{' ? query__tags(p, &name) : query__range(p, &name);
+        return is_known ? clause : NULL; /* dialect 1 leaves such a clause out, like a stop word */
+    }
     query__add_text_field(&fields, query__field(p, &name, SEARCH_TEXT));
     return parse_in_fields(p, fields);
 }

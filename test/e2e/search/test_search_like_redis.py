@@ -23,6 +23,14 @@ def test_sortable_values_of_hashes_are_fully_case_folded(client, ask):
     assert ask("FT.SEARCH i @g:{fußς} NOCONTENT") == [1, b"a"]
 
 
+@pytest.mark.parametrize("query, count", [("kite @x:{a}", 1), ("@x:[1 2] kite", 1), ("kite @x:[1 2 3 km]", 1), ("@x:{a}", 0), ("-@x:{a}", 0),
+                                          ("kite @x:kite", 0)])
+def test_dialect_1_leaves_out_a_filter_on_an_unknown_field(client, ask, query, count):
+    """The rules for tag_list, numeric_range and geo_filter in v1/parser.y of 8.12.1"""
+    run(client, ["FT.CREATE i SCHEMA t TEXT", "HSET a t kite", "HSET b t sail"])
+    assert ask("FT.SEARCH i", query, "DIALECT", 1)[0] == count
+
+
 def test_search_sorts_by_what_it_loads(client, ask):
     """test_query_with_knn_substr"""
     run(client, ["FT.CREATE i SCHEMA t TEXT", "HSET a t kite", "HSET b t kite"])

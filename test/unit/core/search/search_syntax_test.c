@@ -335,7 +335,7 @@ Test(search_query, dialects_differ) {
         {"x y=>{$weight:2}", "and(x y)^2", "and(x y^2)"},
         {"\"x of y\" z", "and(and<0(x y) z)", "and(and<0(x y) z)"},
         {"'x y'", "and(x y)", "and<0(x y)"},
-        {"x @no:{y}", "and(x none)", "SEARCH_SYNTAX Unknown field at offset 2 near no"},
+        {"x @no:{y}", "x", "SEARCH_SYNTAX Unknown field at offset 2 near no"},
         {"@g:x", "none", "SEARCH_SYNTAX Expected a TEXT field at offset 0 near g"},
         {"@t:(@u:x)", "none", "SEARCH_SYNTAX Syntax error at offset 4 near u"},
         {"$k", "SEARCH_SYNTAX Syntax error at offset 0 near k", "3"},
