@@ -3,8 +3,8 @@
  * A filter is a set of conditions, all of which a connection must meet. `CLIENT KILL USER alice NOT-DB 0` has two. The
  * table `kinds` has a parser and a test for each kind of condition, and NOT- before a name inverts the test.
  *
- * A condition that is given twice keeps its last value. Errors have the texts of Redis where Redis has the
- * condition. */
+ * A condition that is given twice keeps its last value, except that IDs add up as in Valkey. CLIENT KILL ID is Redis's,
+ * and keeps the last list. Errors have the texts of Redis where Redis has the condition. */
 #include "shards/frontend/clients/client_filter.h"
 
 #include "core/base/mem.h"
@@ -27,7 +27,7 @@ struct parser {
     int at;             /* index of the value in argv; a parser of several values leaves it at the last */
     const char *name;   /* of the condition, in upper case */
     const char *prefix; /* "NOT-" or "" */
-    int64_t *ids;       /* room for one ID per argument */
+    int64_t *ids;       /* room for one ID per argument, for ID and then for NOT-ID */
 };
 
 enum { TYPE_PRIMARY = CONFIG_CLASS_COUNT }; /* TYPE MASTER, which is not a client class */
@@ -57,15 +57,17 @@ static bool parse_ids(struct parser *p, struct condition *c) {
     bool must_be_positive = is_kill(p->x) || p->prefix[0];
     bool is_valid = true;
     int64_t id;
-    int64_t *ids = p->ids + p->at;
+    int first = p->at;
+    int64_t *ids = p->ids + (p->prefix[0] ? p->x->argc : 0);
+    if (is_kill(p->x) && !p->prefix[0])
+        c->id_count = 0;
     for (; p->at < p->x->argc && num_parse_int(p->x->argv[p->at], &id); p->at++) {
         is_valid &= id > 0 || !must_be_positive;
         ids[c->id_count++] = id;
     }
-    c->id_count = sort_ids(ids, c->id_count);
     c->ids = ids;
     /* In Redis, nothing may follow the IDs of CLIENT LIST, so a single word after them is reported as an invalid ID. */
-    is_valid &= c->id_count != 0 && (must_be_positive || p->at != p->x->argc - 1);
+    is_valid &= p->at != first && (must_be_positive || p->at != p->x->argc - 1);
     p->at--;
     if (!is_valid)
         resp_errorf(p->x->out,
@@ -246,13 +248,13 @@ static const struct {
 struct client_filter {
     uint32_t given; /* bit 2 * kind + is_negated is set for each condition in use */
     struct condition conditions[COUNT_OF(kinds)][2]; /* indexed by kind and is_negated */
-    int64_t ids[]; /* room for one ID per argument; copies of the texts follow */
+    int64_t ids[];                                   /* parser.ids; copies of the texts follow */
 };
 
 static struct condition *add_condition(struct client_filter *filter, size_t kind, bool is_negated,
                                        struct bytes text) {
     filter->given |= UINT32_C(1) << (2 * kind + is_negated);
-    filter->conditions[kind][is_negated] = (struct condition){.text = text};
+    filter->conditions[kind][is_negated].text = text;
     return &filter->conditions[kind][is_negated];
 }
 
@@ -287,7 +289,7 @@ static void copy_texts(struct client_filter *filter, char *to) {
 struct client_filter *client_filter_parse(struct exec *x) {
     size_t bytes = sizeof(struct client_filter);
     for (int i = 0; i < x->argc; i++)
-        bytes += sizeof(int64_t) + x->argv[i].len;
+        bytes += 2 * sizeof(int64_t) + x->argv[i].len;
     struct client_filter *filter = mem_zalloc_uncounted(bytes);
     struct parser p = {.x = x, .at = 2, .ids = filter->ids};
     if (is_kill(x) && x->argc == 3) /* the old form: CLIENT KILL ip:port */
@@ -300,7 +302,11 @@ struct client_filter *client_filter_parse(struct exec *x) {
             return NULL;
         }
     }
-    copy_texts(filter, (char *)(filter->ids + x->argc));
+    for (size_t is_negated = 0; is_negated < 2; is_negated++) {
+        struct condition *c = &filter->conditions[KIND_ID][is_negated];
+        c->id_count = sort_ids(filter->ids + is_negated * (size_t)x->argc, c->id_count);
+    }
+    copy_texts(filter, (char *)(filter->ids + 2 * (size_t)x->argc));
     return filter;
 }
 

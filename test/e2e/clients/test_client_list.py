@@ -234,3 +234,11 @@ def test_reset_clears_client_settings(server):
     assert client("RESET") == Status("RESET")
     row = rows(client("CLIENT", "INFO"))[0]
     assert (row["db"], row["name"], row["resp"], row["flags"]) == ("0", "", "2", "N")
+
+
+def test_repeated_id_filters_add_up(server):
+    """As in Valkey 9.2."""
+    clients = [server.client() for _ in range(4)]
+    a, b, c, d = (client("CLIENT", "ID") for client in clients)
+    listed = clients[0].do(f"CLIENT LIST ID {d} {a} NOT-ID {a} ID {b} {c} {a} NOT-ID {c}")
+    assert sorted(int(line.split()[0][3:]) for line in listed.splitlines()) == sorted([b, d])
