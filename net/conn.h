@@ -60,12 +60,30 @@ enum { CONN_WINDOW = 32, CONN_WINDOW_ARGS = 256, CONN_WINDOW_ARGC_MAX = 32 };
 
 enum { CONN_LARGE_REQUEST_BYTES = 100000 };
 
+/* A pipeline of up to this size is *short*: the host runs it without a break. Redis reads as much at a time. */
+enum { CONN_SHORT_PIPELINE_BYTES = 16 << 10 };
+
+/* All input of a connection that is waiting when parsing begins or resumes. */
+struct conn_pipeline {
+    uint64_t commands_before; /* conn->activity.commands at its beginning */
+    struct bytes unparsed;    /* the input after the current window */
+    bool is_short;            /* the host may clear this */
+
+    /* The host's fields, initially zero. */
+    bool is_rest;        /* this is a later part of a long or slow pipeline */
+    bool may_spread;     /* the pipeline is short, and may need another shard from the current window on */
+    bool uses_clock;     /* a command with a key in the current window may read the clock */
+    int64_t excess_work; /* how slow the pipeline has been (shards/runtime/turn.h) */
+};
+
 struct conn_window {
     int count;
     int arg_count;
     bool has_slow_parse; /* resp_parse was used, so limits were applied */
     bool is_timed;       /* set by on_prefetch if the cost of a command with a key is not known in advance */
     bool may_be_large;   /* set if a request may have CONN_LARGE_REQUEST_BYTES; cleared by the host */
+    struct conn_pipeline
+        *pipeline; /* what the window is a part of; NULL unless a client's input is being parsed */
     struct conn_request requests[CONN_WINDOW];
     struct bytes args[CONN_WINDOW_ARGS];
 };
@@ -490,6 +508,13 @@ static inline bool conn_is_subscribed(const struct conn *conn) {
 /* True while a reply before the wait position is outstanding, so that later commands must wait. */
 static inline bool conn_is_before_wait_position(const struct conn *conn) {
     return conn->order.head < conn->wait_position;
+}
+
+/* True if the connection is being read, and a command of its short pipeline has been routed. */
+static inline bool conn_is_in_short_pipeline(const struct conn *conn) {
+    const struct conn_pipeline *pipeline = conn->host->window.pipeline;
+    return conn->is_reading && pipeline != NULL && pipeline->is_short &&
+           conn->activity.commands != pipeline->commands_before;
 }
 
 /* Drops `count` in_flight references. May free the connection. */

@@ -222,13 +222,13 @@ ATTR_NOINLINE static size_t conn_run_slow_window(struct conn *conn, size_t from,
     return at;
 }
 
-/* Parses and routes commands from the front of data; returns how many bytes are used up. */
-static size_t conn_read_commands(struct conn *conn, struct bytes data) {
+ATTR_HOT_INLINE size_t conn_read_windows(struct conn *conn, struct bytes data) {
     const struct conn_window *w = &conn->host->window;
     size_t at = 0;
     while (at < data.len && !conn->is_blocked) {
         size_t from = at;
         enum resp_status status = conn_read_window(conn, data, &at);
+        w->pipeline->unparsed = bytes_of(data.ptr + at, data.len - at);
         if (w->count != 0)
             at = LIKELY(!w->has_slow_parse && !conn->input.large_args)
                      ? conn_run_window(conn, from, at, &status)
@@ -251,6 +251,17 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
         conn_restart_parser(conn);
     }
     return at;
+}
+
+/* Parses and routes commands from the front of data; returns how many bytes are used up. */
+static size_t conn_read_commands(struct conn *conn, struct bytes data) {
+    struct conn_window *w = &conn->host->window;
+    struct conn_pipeline *outer = w->pipeline; /* I3: a command may run the event loop */
+    w->pipeline = &(struct conn_pipeline){.commands_before = conn->activity.commands,
+                                          .is_short = data.len <= CONN_SHORT_PIPELINE_BYTES};
+    size_t used = conn_read_windows(conn, data);
+    w->pipeline = outer;
+    return used;
 }
 
 /* Drops executed input. A short remainder does not keep a large buffer alive. */

@@ -103,7 +103,8 @@ enum command_trait {
     TRAIT_SCRIPT_SOURCE = 1 << 11,   /* runs the script whose source is argv[1] */
     TRAIT_SCRIPT_SHA = 1 << 12,      /* runs the script whose SHA-1 is argv[1] */
     TRAIT_CALLS_FUNCTION = 1 << 13,  /* runs the function named argv[1] */
-    /* Has SCOPE_CONN, and is independent of the connection's commands in flight; see command_is_ordered. */
+    /* Has SCOPE_CONN, and is independent of the connection's commands in flight; see command_is_ordered. Or has
+     * SCOPE_ALL, and always takes effect at its place in the serial order. Either way a pipeline need not wait. */
     TRAIT_UNORDERED = 1 << 14,
     TRAIT_QUERIES_SHARDS = 1 << 15, /* SCOPE_CONN and not CMD_ADMIN, but needs the state of all shards */
     /* May use the linked keys of its keys, such as the destination of a compaction rule (core/exec/key_links.h). */

@@ -13,17 +13,27 @@
 #include "net/conn.h"
 #include "shards/runtime/turn.h"
 
+/* Values of shard_conn_route.destination that are no shard. */
+enum { ROUTE_TO_SEVERAL = -1, ROUTE_TO_NONE = -2 };
+
+/* What an outstanding command may still do, so that certain later ones must wait for it. */
+enum route_hazard {
+    ROUTE_EMITS_EVENTS, /* keyspace events; recorded only if there are subscribers */
+    ROUTE_LOGS_DENIALS, /* entries of ACL LOG, as a script can add */
+    ROUTE_READS_CLOCK,
+    ROUTE_HAZARD_COUNT,
+};
+
 /* What the router remembers of a connection's earlier commands, so that later ones do not overtake them
  * (shards/frontend/route/route.c). Positions are those of conn->order. */
 struct shard_conn_route {
-    uint64_t iteration; /* the last event loop iteration in which a command went into a batch */
-    int destination;    /* the shard that the commands of `iteration` went to; -1: several */
+    uint64_t iteration;    /* the last event loop iteration in which its commands had to go into batches */
+    int destination;       /* the shard that the commands of `iteration` went to */
+    bool has_had_audience; /* one of its commands has had to wait for the intake (audience.h) */
     /* If this equals conn->wait_position, it is enough that the last command before that position has run. Its reply
      * may still be held until its effects are committed. */
     uint64_t run_wait_position;
-    /* Commands up to this position may emit keyspace events; set only if there are subscribers. */
-    uint64_t events_until;
-    uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
+    uint64_t until[ROUTE_HAZARD_COUNT]; /* only the commands before this position have the hazard */
 };
 
 /* Limits how often a connection changes its shard (shards/frontend/clients/conn_balance.h). */
@@ -83,7 +93,7 @@ static inline struct shard_conn *shard_conn_of(const struct conn *conn) {
 
 /* Completes a connection that conn_open or conn_new has just returned. */
 static inline void shard_conn_init(struct conn *conn) {
-    shard_conn_of(conn)->route.destination = -1;
+    shard_conn_of(conn)->route.destination = ROUTE_TO_SEVERAL;
 }
 
 /* Takes `bytes`, usually 0, off shard_conn.undelivered. */

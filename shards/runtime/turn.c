@@ -12,8 +12,8 @@
  *
  * A new connection needs a few round trips before a long pipeline of remote commands runs at full speed.
  *
- * Better estimates could not replace the exemption of short pipelines: the first command may really be slow, or the
- * thread may be preempted. */
+ * A batch cannot be stopped once it is sent. So the first short pipeline in which a connection sends slow commands on
+ * single keys runs without a break, as in Redis. */
 #include "shards/runtime/turn.h"
 
 #include "core/base/mem.h"
@@ -25,12 +25,16 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 
+#include <string.h>
+
 enum {
     MINIMUM_PER_SLICE = 5,
-    ESTIMATE_UNIT_WORK = 128, /* the unit of turn_account.estimates, which can therefore reach 8 ms */
-    ESTIMATE_WEIGHT = 4,      /* a measurement moves an estimate by this fraction of the difference */
-    CHEAP_PART_KEYS = 4,      /* an MGET of this many keys takes about TURN_REQUEST_WORK */
-    OVERRUN_SLICES = 4,       /* see has_overrun */
+    ESTIMATE_UNIT_WORK = 128,  /* the unit of turn_account.estimates, which can therefore reach 8 ms */
+    ESTIMATE_WEIGHT = 4,       /* a measurement moves an estimate by this fraction of the difference */
+    CHEAP_PART_KEYS = 4,       /* an MGET of this many keys takes about TURN_REQUEST_WORK */
+    ALLOWANCES_PER_SLICE = 32, /* I6 */
+    SLOW_PIPELINE_SLICES = 3,
+    OVERRUN_SLICES = 4, /* see has_overrun */
 };
 
 void turn_init(struct shard *shard) {
@@ -53,6 +57,10 @@ static inline int64_t slice_work(const struct shard *shard) {
 
 static inline int64_t minimum_work(const struct shard *shard) {
     return (int64_t)config_basalt(shard->engine.config)->client_turn_us * (NS_PER_US / MINIMUM_PER_SLICE);
+}
+
+static inline int64_t allowance_work(const struct shard *shard) {
+    return slice_work(shard) / ALLOWANCES_PER_SLICE;
 }
 
 static inline int64_t work_of(const struct turns *turns, uint64_t ticks) {
@@ -87,9 +95,9 @@ static inline bool is_full(const struct shard *shard, unsigned owner) {
 
 /* I2 */
 ATTR_LINK_INLINE bool turn_awaits_owner(const struct shard *shard, const struct conn *conn) {
-    return UNLIKELY(shard_conn_of(conn)->turn.has_filled_owner) &&
+    return UNLIKELY(shard_conn_of(conn)->turn.filled_owner != 0) &&
            shard_conn_of(conn)->turn.work_in_flight >= minimum_work(shard) &&
-           is_full(shard, shard_conn_of(conn)->turn.owner);
+           is_full(shard, shard_conn_of(conn)->turn.filled_owner - 1U);
 }
 
 /* ---- turns ---- */
@@ -109,9 +117,9 @@ static void begin_turn(struct shard *shard, const struct conn *conn, int64_t lea
     turns->extra_commands = 0;
 }
 
-/* I6. Input that ends in the middle of a command is usually a piece of a long pipeline. */
-static inline bool has_short_pipeline(const struct shard *shard, const struct conn *conn) {
-    return shard->host.window.count < CONN_WINDOW && conn != shard->turns.dequeued &&
+/* I7. Input that ends in the middle of a command is usually a piece of a long pipeline. */
+static inline bool has_few_commands(const struct conn *conn) {
+    return conn->host->window.count < CONN_WINDOW && !conn->host->window.pipeline->is_rest &&
            !resp_parser_is_midway(&conn->input.parser);
 }
 
@@ -120,7 +128,7 @@ static inline void enter_turn(struct shard *shard, const struct conn *conn) {
     if (turns->conn == conn && turns->iteration == shard->iteration)
         return;
     begin_turn(shard, conn, minimum_work(shard));
-    if (has_short_pipeline(shard, conn))
+    if (has_few_commands(conn))
         turns->extra_commands = CONN_WINDOW - (int)reply_order_outstanding(&conn->order);
 }
 
@@ -129,12 +137,24 @@ void turn_begin_stream(struct shard *shard, struct conn *conn) {
     begin_turn(shard, conn, slice_work(shard));
 }
 
+/* Counts one command's work towards the slowness of the pipeline that is being routed, if any (I6). */
+static inline void note_excess(const struct shard *shard, const struct conn *conn, int64_t work) {
+    struct conn_pipeline *pipeline = conn->host->window.pipeline;
+    if (LIKELY(work <= allowance_work(shard)) || pipeline == NULL)
+        return;
+    pipeline->excess_work += MIN_OF(work - allowance_work(shard), slice_work(shard));
+    if (pipeline->excess_work >= SLOW_PIPELINE_SLICES * slice_work(shard) && shard->turns.extra_commands <= 0)
+        pipeline->is_short = false;
+}
+
 ATTR_LINK_INLINE bool turn_may_continue(struct shard *shard, struct conn *conn) {
     struct turns *turns = &shard->turns;
     int64_t work = work_of(turns, shard->ticks - turns->charged_ticks);
     turns->charged_ticks = shard->ticks;
-    return (budget_spend(&turns->budget, work) && !turn_awaits_owner(shard, conn)) ||
-           turns->extra_commands-- > 0;
+    bool has_budget = budget_spend(&turns->budget, work);
+    note_excess(shard, conn, work);
+    return turns->extra_commands-- > 0 || (has_budget && !turn_awaits_owner(shard, conn)) ||
+           conn_is_in_short_pipeline(conn);
 }
 
 /* Appends the connection to the list of those that wait for `owner` (I3). */
@@ -154,6 +174,7 @@ static void join_queue(struct shard *shard, struct conn *conn, unsigned owner) {
 ATTR_NOINLINE static void end_turn(struct shard *shard, struct conn *conn, unsigned owner) {
     shard_assert_own_thread(shard);
     join_queue(shard, conn, owner);
+    turn_note_refusal(&shard_conn_of(conn)->turn, conn->host->window.pipeline);
     shard->engine.counters[COUNTER_interrupted_pipelines]++;
 }
 
@@ -166,7 +187,8 @@ bool turn_admit(struct shard *shard, struct conn *conn) {
     enter_turn(shard, conn);
     if (LIKELY(turn_may_continue(shard, conn)))
         return true;
-    end_turn(shard, conn, turn_awaits_owner(shard, conn) ? shard_conn_of(conn)->turn.owner : shard->index);
+    end_turn(shard, conn,
+             turn_awaits_owner(shard, conn) ? shard_conn_of(conn)->turn.filled_owner - 1U : shard->index);
     return false;
 }
 
@@ -175,7 +197,9 @@ bool turn_admit(struct shard *shard, struct conn *conn) {
 bool turn_admit_window(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct conn_window *window = &conn->host->window;
-    /* I6. A command with many arguments ends its window, and has been counted already. */
+    if (window->pipeline->is_short) /* I6: each command has a constant cost, or is admitted by itself */
+        return true;
+    /* I7. A command with many arguments ends its window, and has been counted already. */
     if (window->is_timed && window->count != 0 && shard->turns.conn == conn &&
         shard->turns.extra_commands > 0)
         return true;
@@ -251,10 +275,8 @@ void turn_serve_queue(struct shard *shard, bool is_script_busy) {
         turns->served_iteration = iteration;
         turns->served_ticks = begun_ticks;
         turns->conn = NULL; /* this line and the next ensure that the first command is not refused */
-        shard_conn_of(conn)->turn.has_filled_owner = false;
-        turns->dequeued = conn;
+        shard_conn_of(conn)->turn.filled_owner = 0;
         conn_resume(conn);
-        turns->dequeued = NULL;
         turns->owners[owner].round_trip_end = routed_work_of(shard, owner);
         shard->ticks = cycles_now();
         if (turn_is_slice_over(shard, begun_ticks, shard->ticks))
@@ -266,20 +288,47 @@ void turn_serve_queue(struct shard *shard, bool is_script_busy) {
 /* ---- estimates ---- */
 
 static inline uint16_t *estimate_of(struct conn *conn, unsigned command_id) {
-    return &shard_conn_of(conn)->turn.estimates[command_id % TURN_ESTIMATES];
+    return &shard_conn_of(conn)->turn.estimates[TURN_CAUTIOUS][command_id % TURN_ESTIMATES];
 }
 
 static inline int64_t expected_work(const struct shard *shard, uint16_t estimate) {
     return estimate != 0 ? (int64_t)estimate * ESTIMATE_UNIT_WORK : slice_work(shard);
 }
 
-/* Updates an estimate as a moving average. It starts from a slice, so that a few cheap commands do not let a thousand
- * slow ones through. */
+static inline uint16_t *usual_of(struct conn *conn, unsigned command_id) {
+    return &shard_conn_of(conn)->turn.estimates[TURN_USUAL][command_id % TURN_ESTIMATES];
+}
+
+/* True for a script that has not proved quick, and for a command such as SINTER or SORT that works on whole values. */
+static bool is_often_slow(const struct request *request) {
+    const struct command *command = request->command;
+    if (command->scope == SCOPE_MULTI || command->group == GROUP_SCRIPTING)
+        return (request->flags & REQUEST_MAY_BE_LONG) != 0;
+    return command->scope == SCOPE_LEND && !(command->flags & CMD_FAST) &&
+           strcmp(command->complexity, "O(1)") != 0;
+}
+
+static int64_t usual_work(const struct shard *shard, const struct request *request) {
+    uint16_t usual = *usual_of(request->to.conn, request->command->id);
+    if (LIKELY(usual != 0))
+        return (int64_t)usual * ESTIMATE_UNIT_WORK;
+    return is_often_slow(request) ? slice_work(shard) + allowance_work(shard) : 0;
+}
+
+static inline uint16_t moving_average(int64_t average_work, int64_t work) {
+    uint64_t units =
+        (uint64_t)(average_work * (ESTIMATE_WEIGHT - 1) + work) / ESTIMATE_WEIGHT / ESTIMATE_UNIT_WORK;
+    return (uint16_t)CLAMP(units, 1, UINT16_MAX);
+}
+
+/* Updates both estimates. The cautious one starts from a slice, so that a few cheap commands do not let a thousand slow
+ * ones through. The usual duration starts from zero, and it takes several slow calls to raise it far. */
 static void learn(const struct shard *shard, struct conn *conn, unsigned command_id, uint64_t ticks) {
-    uint16_t *estimate = estimate_of(conn, command_id);
-    int64_t sum = expected_work(shard, *estimate) * (ESTIMATE_WEIGHT - 1) + work_of(&shard->turns, ticks);
-    uint64_t units = (uint64_t)sum / ESTIMATE_WEIGHT / ESTIMATE_UNIT_WORK;
-    *estimate = (uint16_t)CLAMP(units, 1, UINT16_MAX);
+    int64_t work = work_of(&shard->turns, ticks);
+    uint16_t *estimate = estimate_of(conn, command_id), *usual = usual_of(conn, command_id);
+    *estimate = moving_average(expected_work(shard, *estimate), work);
+    int64_t before = (int64_t)*usual * ESTIMATE_UNIT_WORK;
+    *usual = moving_average(before, MIN_OF(work, ESTIMATE_WEIGHT * (before + allowance_work(shard))));
 }
 
 void turn_learn(const struct shard *shard, const struct request *request, uint64_t ticks) {
@@ -295,13 +344,12 @@ static int64_t add_estimate(struct shard *shard, struct batch *batch, const stru
     if (shard->turns.routed_work >= slice_work(shard))
         shard_set_add(&shard->outbox.to_wake, batch->to);
     shard->turns.routed_work += work;
+    note_excess(shard, conn, usual_work(shard, request));
     batch->estimated_work += work;
     conn->in_flight += shard_conn_of(conn)->turn.work_in_flight == 0; /* released by read_timings */
     shard_conn_of(conn)->turn.work_in_flight += work;
-    if (is_full(shard, batch->to)) {
-        shard_conn_of(conn)->turn.has_filled_owner = true;
-        shard_conn_of(conn)->turn.owner = (uint16_t)batch->to;
-    }
+    if (is_full(shard, batch->to))
+        shard_conn_of(conn)->turn.filled_owner = (uint16_t)(batch->to + 1);
     *DYNARRAY_EXTEND(&batch->timings, 1) =
         (struct batch_timing){.conn = conn, .item = batch->count - 1, .estimated_work = (uint32_t)work};
     return work;
@@ -343,7 +391,7 @@ void turn_note_txn(struct shard *shard, const struct request *request, unsigned 
 }
 
 bool turn_take_txn_limit(const struct shard *shard, struct conn *conn) {
-    if (LIKELY(shard_conn_of(conn)->turn.txn_work < slice_work(shard)))
+    if (LIKELY(shard_conn_of(conn)->turn.txn_work < slice_work(shard)) || conn_is_in_short_pipeline(conn))
         return false;
     shard_conn_of(conn)->turn.txn_work = 0;
     return true;
@@ -364,7 +412,7 @@ ATTR_NOINLINE static void read_timings(struct shard *shard, const struct batch *
         shard_conn_of(conn)->turn.work_in_flight -= timing->estimated_work;
         dcheck(shard_conn_of(conn)->turn.work_in_flight >= 0);
         if (shard_conn_of(conn)->turn.work_in_flight == 0) {
-            shard_conn_of(conn)->turn.has_filled_owner = false;
+            shard_conn_of(conn)->turn.filled_owner = 0;
             conn_release(conn, 1);
         }
     }

@@ -15,8 +15,10 @@
  *   I4  Connections that wait for a full owner are passed over, but one of them gets a turn in each round trip to that
  *       owner.
  *   I5  A turn ends only between two commands, before the second is admitted. What has been routed is never reordered.
- *   I6  A *short pipeline*, of fewer than CONN_WINDOW commands, is exempt from I1 and I2. Redis runs one without a
- *       break, and applications rely on that, for example with LRANGE and DEL. The rest of a long one is not exempt.
+ *   I6  A short pipeline (conn.h) that has begun is exempt from I1 and I2 until it proves *slow*: its commands have
+ *       taken three slices more than their allowance, a 32nd of a slice each. One command counts for at most one
+ *       slice, so a preempted thread does not make a pipeline slow. The rest of a long or slow one is not exempt.
+ *   I7  A pipeline of fewer than CONN_WINDOW commands is exempt, however slow it is.
  *
  * So however many connections have a backlog, a new command is behind one slice on its own shard, and one slice from
  * each sender on its owner. Each of these may be longer by one command or one short pipeline.
@@ -25,6 +27,9 @@
  * of the same name, and the first one counts as a whole slice. A command with TRAIT_CONSTANT_COST, such as GET, is
  * neither measured nor estimated. A window of such commands (conn.h) on the fast path is not interrupted, and each
  * counts as TURN_REQUEST_WORK. So does a small part of a split command with that trait, such as MGET.
+ *
+ * Those estimates err on the high side, which would break up harmless pipelines. So I6 uses a second one, the command's
+ * *usual* duration, which errs on the low side.
  *
  * Call these functions only on the shard's own thread, unless their comment allows any holder of the baton. */
 #pragma once
@@ -42,17 +47,19 @@ enum { TURN_REQUEST_WORK = 250 }; /* the work of any request in a batch, in addi
 enum { TURN_TICK_SHIFT = 16 };
 
 enum { TURN_ESTIMATES = 32 };
+enum turn_estimate_kind { TURN_CAUTIOUS, TURN_USUAL, TURN_ESTIMATE_KINDS };
 
-/* What one connection's commands cost, and its place in the queue for a turn. Only turn.c changes it. */
+/* What one connection's commands cost, and its place in the queue for a turn. Only this module changes it. */
 struct turn_account {
-    bool has_filled_owner; /* a command of the connection has left no room on shard `owner` */
-    uint16_t owner;        /* the full shard, if has_filled_owner */
+    bool is_cut;           /* the input begins with the rest of a long or slow pipeline */
+    uint16_t filled_owner; /* one more than the shard on which its command has left no room; 0: none */
     /* The estimated work of the connection's commands in batches that have not returned. Unless it is 0, it holds one
      * in_flight reference. */
     int64_t work_in_flight;
     int64_t txn_work; /* the estimated work of cross-shard transactions since the last wait for them */
     uint64_t ticket;  /* the connection's order of arrival in the queue */
-    uint16_t estimates[TURN_ESTIMATES]; /* recent durations, by a hash of the command; 0: unknown */
+    /* Recent durations, by a hash of the command; 0: unknown. */
+    uint16_t estimates[TURN_ESTIMATE_KINDS][TURN_ESTIMATES];
 };
 
 /* What one shard knows about an owner, which may be itself. The amounts of work only grow. */
@@ -65,21 +72,20 @@ struct turn_owner {
 
 /* One per shard. Fields are private, except that a simulator replaces `tick_work`. */
 struct turns {
-    bool has_waiting;            /* `awaited` is not empty */
-    const struct conn *conn;     /* the connection whose turn it is in `iteration`; only compared */
-    uint64_t iteration;          /* the event loop iteration of the latest turn */
-    struct budget budget;        /* the work that the latest turn may still do */
-    int extra_commands;          /* how many it may still route beyond its limits (I6) */
-    const struct conn *dequeued; /* the connection that the queue is resuming, or NULL */
-    uint64_t charged_ticks;      /* the time until which `budget` has been charged (cycles.h) */
-    uint64_t tick_work;          /* the work of 2^TURN_TICK_SHIFT ticks */
-    uint64_t slice_ticks;        /* when the iteration's first turn began */
-    int64_t routed_work;         /* estimates of what the iteration's turns have put into batches */
-    struct turn_owner *owners;   /* by shard index */
-    struct shard_set awaited;    /* owners whose list may have connections */
-    uint64_t tickets;            /* connections that have ever joined the queue */
-    uint64_t served_iteration;   /* the latest iteration in which the queue was served */
-    uint64_t served_ticks;       /* when serving began in served_iteration */
+    bool has_waiting;          /* `awaited` is not empty */
+    const struct conn *conn;   /* the connection whose turn it is in `iteration`; only compared */
+    uint64_t iteration;        /* the event loop iteration of the latest turn */
+    struct budget budget;      /* the work that the latest turn may still do */
+    int extra_commands;        /* how many it may still route beyond its limits (I7) */
+    uint64_t charged_ticks;    /* the time until which `budget` has been charged (cycles.h) */
+    uint64_t tick_work;        /* the work of 2^TURN_TICK_SHIFT ticks */
+    uint64_t slice_ticks;      /* when the iteration's first turn began */
+    int64_t routed_work;       /* estimates of what the iteration's turns have put into batches */
+    struct turn_owner *owners; /* by shard index */
+    struct shard_set awaited;  /* owners whose list may have connections */
+    uint64_t tickets;          /* connections that have ever joined the queue */
+    uint64_t served_iteration; /* the latest iteration in which the queue was served */
+    uint64_t served_ticks;     /* when serving began in served_iteration */
 };
 
 void turn_init(struct shard *shard);
@@ -93,6 +99,19 @@ bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_
 int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks);
 
 /* ---- clients ---- */
+
+/* Call when the rest of a pipeline must stay in the input. That of a long or slow one does not count as short (I6). */
+static inline void turn_note_refusal(struct turn_account *account, const struct conn_pipeline *pipeline) {
+    account->is_cut = !pipeline->is_short;
+}
+
+/* Call before routing each window of a pipeline. */
+static inline void turn_note_window(struct turn_account *account, struct conn_pipeline *pipeline) {
+    if (LIKELY(!account->is_cut))
+        return;
+    account->is_cut = pipeline->is_short = false;
+    pipeline->is_rest = true;
+}
 
 /* Call before routing a command; it begins a turn if necessary. Returns false if the turn is over: the connection is
  * then in the queue, and the command must stay in its input. */
@@ -150,8 +169,8 @@ void turn_note_split(struct shard *shard, const struct request *whole, const str
  * batch for `owner`. The transaction itself will run after that batch has returned. */
 void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner);
 
-/* True if the transactions that turn_note_txn has counted for the connection add up to a slice. The connection must
- * then wait until they have run. Resets the count when it returns true. */
+/* True if the transactions that turn_note_txn has counted for the connection add up to a slice, outside a short
+ * pipeline. The connection must then wait until they have run. Resets the count when it returns true. */
 bool turn_take_txn_limit(const struct shard *shard, struct conn *conn);
 
 /* Improves an estimate with the time that a request has taken outside a batch. Ignores a request without

@@ -9,7 +9,6 @@
 enum {
     TICK_US = 50,                   /* the minimum of a turn with the default client-turn-us */
     SLICE_COMMANDS = 250 / TICK_US, /* of those that are timed */
-    PIPELINE_COMMANDS = 400,
     STREAMERS_MAX = 12,
     STEPS_MAX = 6000000,
 };
@@ -26,22 +25,23 @@ static const struct stream_kind {
 
 struct streams {
     const struct stream_kind *kind;
-    int64_t highest;                      /* of all replies */
+    unsigned length; /* the commands of a pipeline: one more than a short pipeline can have */
+    int64_t highest; /* of all replies */
     uint64_t commands[STREAMERS_MAX + 1]; /* by connection ID: how many it had routed at the last step */
     const struct shard *shards[STREAMERS_MAX + 1]; /* and where it was; NULL: not yet connected */
-    bool has_short_rest[STREAMERS_MAX + 1]; /* it has moved with fewer than CONN_WINDOW commands left */
 };
 
 static void streamer_request(struct client *c) {
-    const struct streams *streams = c->shared;
-    for (unsigned i = 0; i < PIPELINE_COMMANDS; i++)
+    struct streams *streams = c->shared;
+    while (c->to_send.len <= CONN_SHORT_PIPELINE_BYTES)
         client_command(c, streams->kind->command, c->harness->keys[0]);
+    streams->length = c->due;
 }
 
 static void streamer_check(struct client *c) {
     struct streams *streams = c->shared;
     int64_t last = 0;
-    for (unsigned i = 0; i < PIPELINE_COMMANDS; i++) {
+    for (unsigned i = 0; i < streams->length; i++) {
         int64_t value = client_number(c, client_reply(c, i));
         if (value <= last)
             harness_fail(c->harness, "a pipeline has run out of order");
@@ -74,10 +74,7 @@ static void check_shard(struct harness *h, const struct shard *shard, struct str
         /* The commands of a connection that has just moved here may have been routed by its previous shard. */
         if (streams->shards[conn->id] == NULL || streams->shards[conn->id] == shard)
             routed += conn->activity.commands - streams->commands[conn->id];
-        else
-            streams->has_short_rest[conn->id] = PIPELINE_COMMANDS - conn->activity.commands < CONN_WINDOW;
-        /* I6: a piece of a stream can look like a short pipeline, and so can its rest on another shard. */
-        short_pipelines += !h->options.has_whole_transfers || streams->has_short_rest[conn->id];
+        short_pipelines += !h->options.has_whole_transfers; /* I6: a piece of a stream is a short pipeline */
         streams->shards[conn->id] = shard;
         streams->commands[conn->id] = conn->activity.commands;
         in_flight += reply_order_outstanding(&conn->order);
@@ -86,7 +83,7 @@ static void check_shard(struct harness *h, const struct shard *shard, struct str
     }
     uint64_t iterations = shard->iteration - seen->iteration;
     uint64_t bound =
-        (SLICE_COMMANDS + 2 + 2 * shard->conn_count) * kind->unit + CONN_WINDOW * short_pipelines;
+        (SLICE_COMMANDS + 2 + 2 * shard->conn_count) * kind->unit + (streams->length - 1) * short_pipelines;
     *seen = (struct observation){.iteration = shard->iteration,
                                  .routed = iterations == 0 ? seen->routed + routed : 0,
                                  .oldest_ticket = oldest,
@@ -122,7 +119,7 @@ static bool turns_one(uint64_t seed) {
         if (h.step > STEPS_MAX)
             harness_fail(&h, "clients hang");
     }
-    if (streams->highest != (int64_t)streamers * PIPELINE_COMMANDS)
+    if (streams->highest != (int64_t)streamers * streams->length)
         harness_fail(&h, "the counter ends at %lld", (long long)streams->highest);
     node_request_stop(&h.node);
     h.node.is_up = false;

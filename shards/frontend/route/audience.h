@@ -43,6 +43,13 @@ static inline bool audience_matters(const struct shard *shard, unsigned kinds) {
     return UNLIKELY(kinds & atomic_load_explicit(&shard->server->audience->kinds, memory_order_relaxed));
 }
 
+/* Call for a window that is not the last of its pipeline. A short pipeline must wait before it begins, or other clients
+ * would get into it. So for its first window, this returns the kinds of the later ones, and otherwise 0.
+ *
+ * That parses them twice. So after a connection's first few hundred commands, it is done only once a command has had
+ * an audience. That command may wait in the middle of its pipeline. */
+unsigned audience_look_ahead(const struct shard *shard, const struct conn *conn);
+
 /* Returns the window's first command that must wait, or NULL. That command is no longer simple. */
 const struct conn_request *audience_check_window(struct shard *shard, struct conn *conn, unsigned kinds);
 

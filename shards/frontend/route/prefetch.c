@@ -79,8 +79,10 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
                        (command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
                        (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0) |
                        (command_has(c, TRAIT_IGNORES_VALUES) && p->argc <= 3 ? 0 : PREFETCH_NEEDS_VALUES) |
-                       (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0)),
+                       (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0) |
+                       (command_uses_clock(c, p->argc) ? PREFETCH_NEEDS_CLOCK : 0)),
     };
+    kind->needs |= kind->is_simple ? 0 : PREFETCH_NEEDS_ROUTING;
     return kind;
 }
 
@@ -158,6 +160,19 @@ static void prefetch_place(const struct shard *shard, struct conn_request *p) {
     p->owner = shard_of_slot(shard->server, p->slot);
 }
 
+/* Updates the pipeline with what its current window needs. Returns may_spread: the window then goes into batches. */
+static inline bool prefetch_note_pipeline(const struct shard *shard, struct conn *conn, unsigned needs,
+                                          bool has_local_keys) {
+    struct conn_pipeline *pipeline = shard->host.window.pipeline;
+    turn_note_window(&shard_conn_of(conn)->turn, pipeline);
+    pipeline->uses_clock = (needs & PREFETCH_NEEDS_CLOCK) != 0;
+    if (!pipeline->is_short || shard->server->shard_count == 1)
+        return pipeline->may_spread = false;
+    /* A shard port redirects the keys of other shards, so its later windows have none. */
+    bool is_rest_local = pipeline->unparsed.len == 0 || conn->is_shard_port;
+    return pipeline->may_spread = !has_local_keys || (needs & PREFETCH_NEEDS_ROUTING) || !is_rest_local;
+}
+
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
     struct conn_request *end = window->requests + window->count;
@@ -172,7 +187,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     for (struct conn_request *p = window->requests; p != end; p++) {
         const struct prefetch_kind *kind = prefetch_resolve(shard, p);
         if (kind == NULL) {
-            needs |= audience_kinds_of(p->command);
+            needs |= PREFETCH_NEEDS_ROUTING | audience_kinds_of(p->command);
             continue;
         }
         needs |= kind->needs;
@@ -189,6 +204,8 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     window->is_timed = (needs & PREFETCH_NEEDS_TIMING) ||
                        (engine_reads_may_be_slow(&shard->engine) && (needs & PREFETCH_NEEDS_VALUES) &&
                         prefetch_has_slow_call(&shard->engine, window));
+    if (window->pipeline != NULL && prefetch_note_pipeline(shard, conn, needs, local_end == end))
+        keyspace_plan_init(&plan);
     const struct keyspace *ks = prefetch_fetch(shard, conn->db, &plan);
     if (ks == NULL)
         (void)prefetch_fetch(shard, shard->prefetch->db, &shard->prefetch->plan);
@@ -203,6 +220,8 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         prefetch_restrict_for_port(shard, window);
     if (UNLIKELY(window->may_be_large))
         prefetch_restrict_for_sizes(shard, window);
+    if (window->pipeline != NULL && window->pipeline->unparsed.len != 0)
+        needs |= audience_look_ahead(shard, conn);
     shard->prefetch->must_wait =
         audience_matters(shard, needs) ? audience_check_window(shard, conn, needs) : NULL;
     shard->ticks = cycles_now();

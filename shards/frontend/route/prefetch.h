@@ -17,6 +17,8 @@ enum prefetch_need {
     PREFETCH_NEEDS_ELEMENTS = 1 << 1, /* the command looks up a field, member or index */
     PREFETCH_NEEDS_READERS = 1 << 2,  /* an older replica may be unable to apply the command */
     PREFETCH_NEEDS_VALUES = 1 << 3,   /* the command, or one of its options, may read a value */
+    PREFETCH_NEEDS_CLOCK = 1 << 4,    /* command_uses_clock */
+    PREFETCH_NEEDS_ROUTING = 1 << 5, /* the command is not simple, so it may need more than its key's owner */
 };
 
 /* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */

@@ -4,13 +4,18 @@
  * column of commands.def says where a command runs, and route_send switches on it. The difficulty is to keep each
  * connection's commands in order without waiting for each reply.
  *
+ * Redis runs all that one read delivers before it serves another client, and applications rely on that, for example
+ * with HGETALL and DEL. So *a short pipeline (conn.h) gets one place in the serial order*: either all its commands run
+ * here and now, or all go into the batches of one iteration (outbox.h), which are one multicast (delivery.h). The
+ * limits on turns and on commands in flight apply only before it. It is interrupted only if it is slow (turn.h), or at
+ * a command that must wait.
+ *
  * For example, with four shards, shard 0 reads this pipeline. It owns `b`, and shard 3 owns `a`:
  *
- *   SET b 1    runs at once, and its reply goes straight to the output buffer
- *   SET a 1    gets a reply position (net/reply_order.h), and goes into the batch for shard 3 (outbox.h)
- *   SET b 2    is local, but another client must not see it before `SET a 1`. It goes into a batch for shard 0,
- *              and both batches are sent as one multicast (delivery.h).
- *   TIME       has no owner that could order it. It stays in the input until the two replies have arrived.
+ *   SET b 1    is local, but another client must not see it without `SET a 1`. It goes into a batch for shard 0.
+ *   TIME       needs no shard. It runs at once, and its reply waits in a reply position (net/reply_order.h).
+ *   SET a 1    goes into the batch for shard 3
+ *   INFO       has no owner that could order it. It stays in the input until the earlier replies have arrived.
  *
  * A command that must wait is not copied. The router refuses it, and the connection offers it again when it is resumed.
  * A command that later ones must not overtake, such as BLPOP, sets conn->wait_position.
@@ -22,10 +27,11 @@
  *
  *   I1  Replies leave in request order. A reply goes directly to the output buffer only if no earlier reply is
  *       outstanding; otherwise it takes the next reply position.
- *   I2  A command with a local key runs at once only if its connection has put nothing into a batch in this iteration.
- *       If a connection uses several batches in one iteration, they are one multicast.
+ *   I2  A command with a local key runs at once only if its connection has put nothing into a batch in this iteration,
+ *       and the rest of a short pipeline is local too. The batches that a connection uses in one iteration are one
+ *       multicast.
  *   I3  A command for which command_is_ordered is true is routed only when all earlier replies have arrived, and the
- *       next command waits for its reply.
+ *       next command waits for its reply. In a short pipeline, TIME waits only for commands that read the clock.
  *   I4  The fast path takes only commands that the slow path would route in the same way.
  *   I5  Only the shard's own thread routes, never a visitor (baton.h). */
 #include "shards/frontend/route/route.h"
@@ -46,6 +52,7 @@
 #include "shards/frontend/route/audience.h"
 #include "shards/frontend/route/route_inspect.h"
 #include "shards/frontend/route/route_scan.h"
+#include "shards/frontend/route/route_wait.h"
 #include "shards/frontend/route/route_write_steps.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
@@ -184,17 +191,29 @@ ATTR_NOINLINE static void route_run_local(struct shard *shard, struct conn *conn
 /* Records a destination of the connection in this iteration. A second destination makes the batches a multicast
  * (I2). */
 static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
-    if (shard_conn_of(conn)->route.iteration != shard->iteration) {
-        shard_conn_of(conn)->route.iteration = shard->iteration;
-        shard_conn_of(conn)->route.destination = (int)owner;
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    if (route->iteration != shard->iteration || route->destination == ROUTE_TO_NONE) {
+        route->iteration = shard->iteration;
+        route->destination = (int)owner;
         return;
     }
-    if (shard_conn_of(conn)->route.destination == (int)owner)
+    if (route->destination == (int)owner)
         return;
-    if (shard_conn_of(conn)->route.destination >= 0)
-        outbox_order(&shard->outbox, (unsigned)shard_conn_of(conn)->route.destination);
+    if (route->destination != ROUTE_TO_SEVERAL)
+        outbox_order(&shard->outbox, (unsigned)route->destination);
     outbox_order(&shard->outbox, owner);
-    shard_conn_of(conn)->route.destination = -1;
+    route->destination = ROUTE_TO_SEVERAL;
+}
+
+/* Keeps `parsed` and the later commands from running at once, if one of the later may need another shard (I2). */
+static inline void route_keep_together(const struct shard *shard, struct conn *conn,
+                                       const struct conn_request *parsed) {
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    if (!shard->host.window.pipeline->may_spread || route->iteration == shard->iteration ||
+        !route_wait_would_interrupt(conn, parsed))
+        return;
+    route->iteration = shard->iteration;
+    route->destination = ROUTE_TO_NONE;
 }
 
 /* Adds the request to the batch for `owner` and returns true. Returns false instead if the request may run here and now
@@ -216,9 +235,12 @@ void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct req
         route_run_local(shard, conn, r);
 }
 
-void route_note_ordered(const struct shard *shard, struct conn *conn) {
-    shard_conn_of(conn)->route.iteration = shard->iteration;
-    shard_conn_of(conn)->route.destination = -1;
+void route_note_ordered(struct shard *shard, struct conn *conn) {
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    if (route->iteration == shard->iteration && route->destination >= 0)
+        outbox_order(&shard->outbox, (unsigned)route->destination);
+    route->iteration = shard->iteration;
+    route->destination = ROUTE_TO_SEVERAL;
 }
 
 void route_open_ordered(struct shard *shard, struct conn *conn, struct request *r) {
@@ -253,7 +275,9 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
     }
     r->to = (struct reply_to){.conn = conn, .coordinator = (uint16_t)shard->index};
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
-    if (reply_order_is_idle(&conn->order) && route_inspect_reply(shard, r, &shard->scratch)) {
+    bool may_run_now = reply_order_is_idle(&conn->order) &&
+                       shard_conn_of(conn)->route.iteration != shard->iteration; /* I2 */
+    if (may_run_now && route_inspect_reply(shard, r, &shard->scratch)) {
         route_reply_scratch(shard, conn, 0);
         return;
     }
@@ -370,50 +394,6 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
     route_reply(shard, conn, buf_span_plain(BYTES_LIT("+QUEUED\r\n")), 0);
 }
 
-/* True if later commands must wait for this one's reply: it is ordered (I3), it may block, or it runs on all shards and
- * so may finish incrementally. Stream reads block only with BLOCK. That word is looked for among all arguments, because
- * a group or consumer may be named STREAMS. */
-static bool route_sets_wait_position(const struct request *r) {
-    if (command_is_ordered(r->command) || r->command->scope == SCOPE_ALL)
-        return true;
-    if (LIKELY(!(r->command->flags & CMD_BLOCKING)))
-        return false;
-    if (r->command->keys[0].find != KEYFIND_STREAMS)
-        return true;
-    for (int i = 1; i < r->argc; i++)
-        if (bytes_is_word(r->argv[i], "block"))
-            return true;
-    return false;
-}
-
-/* True if command_is_ordered applies to what will run now: the command itself unless it is only queued, or for EXEC any
- * of the queued commands. */
-static bool route_is_ordered(const struct conn *conn, const struct command *command) {
-    const struct multi_batch *queued = multi_executed(conn, command);
-    return queued != NULL ? queued->is_ordered
-                          : (command_is_ordered(command) && !multi_should_queue(conn, command)) ||
-                                definitions_takes(conn, command);
-}
-
-/* True if the command may publish while earlier commands of its connection may still cause keyspace events. Key owners
- * publish those events when a command runs, and a PUBLISH pipelined after that command must not overtake them. */
-static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
-                                      const struct conn_request *parsed, const struct command *command) {
-    return UNLIKELY(conn->order.head < shard_conn_of(conn)->route.events_until) &&
-           (multi_flags(conn, command) & CMD_MAY_REPLICATE) &&
-           (command->group != GROUP_SCRIPTING ||
-            scripting_plan(shard, command, parsed->argc, parsed->argv).retry_subject != 0);
-}
-
-/* True if the command must wait until all older ones of its connection have been answered. */
-static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
-                            const struct command *command) {
-    return (route_is_ordered(conn, command) && !INJECTED(KEYLESS_OVERTAKES)) ||
-           (UNLIKELY(command->group == GROUP_SCRIPTING) &&
-            scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
-           route_may_overtake_events(shard, conn, parsed, command);
-}
-
 /* True for a CONFIG SET of a directive with CONFIG_ROUTING, which changes how commands are routed. */
 static bool route_changes_routing(const struct request *r) {
     for (int i = 2; command_has(r->command, TRAIT_SETS_DIRECTIVES) && i < r->argc; i += 2) {
@@ -450,8 +430,9 @@ ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, str
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
                        const struct conn_request *parsed) {
     if (UNLIKELY(r->command->flags & CMD_BLOCKING) && !(r->flags & REQUEST_FROM_PRIMARY) &&
-        route_sets_wait_position(r))
+        route_wait_holds_later(r))
         r->flags |= REQUEST_IS_AWAITED | (r->command->flags & CMD_WRITE ? REQUEST_MAY_BLOCK : 0);
+    bool uses_clock = route_wait_uses_clock(conn, r);
     switch (r->command->scope) {
     case SCOPE_KEY:
         if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
@@ -476,17 +457,19 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
     audience_note_routed(shard, conn, r);
-    if (route_sets_wait_position(r))
+    if (uses_clock)
+        shard_conn_of(conn)->route.until[ROUTE_READS_CLOCK] = conn->order.next;
+    if (route_wait_holds_later(r))
         conn->wait_position = conn->order.next;
     else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_WAIT) && !request_may_write(r)))
         conn->wait_position = shard_conn_of(conn)->route.run_wait_position = conn->order.next;
     if (turn_take_txn_limit(shard, conn) && conn->wait_position != conn->order.next)
         conn->wait_position = shard_conn_of(conn)->route.run_wait_position = conn->order.next;
     if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
-        shard_conn_of(conn)->route.events_until = conn->order.next;
+        shard_conn_of(conn)->route.until[ROUTE_EMITS_EVENTS] = conn->order.next;
     if (UNLIKELY(conn->acl_user_id != 0) &&
         (r->command->group == GROUP_SCRIPTING || r->command->scope == SCOPE_MULTI))
-        shard_conn_of(conn)->route.denials_until = conn->order.next;
+        shard_conn_of(conn)->route.until[ROUTE_LOGS_DENIALS] = conn->order.next;
 }
 
 /* Replaces route_send for a command on search definitions that other nodes take part in. It is ordered (I3). */
@@ -597,7 +580,7 @@ static bool route_postpones(struct shard *shard, struct conn *conn, const struct
      * stalled. */
     if (UNLIKELY(!gate_is_open(shard)) && route_waits_at_gate(shard, conn, parsed))
         return true;
-    if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, parsed->command)) {
+    if (!reply_order_is_idle(&conn->order) && route_wait_for_earlier(shard, conn, parsed, parsed->command)) {
         conn->wait_position = conn->order.next;
         return true;
     }
@@ -618,7 +601,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
-    if (UNLIKELY(conn->order.head < shard_conn_of(conn)->route.denials_until) &&
+    if (UNLIKELY(conn->order.head < shard_conn_of(conn)->route.until[ROUTE_LOGS_DENIALS]) &&
         admission_postpones_denial(shard, conn, parsed))
         return false;
     struct buf error;
@@ -653,6 +636,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return true;
     if (UNLIKELY(shard_conn_of(conn)->can_receive_pushes))
         r.flags |= tracking_flag(conn, command);
+    if (command->scope != SCOPE_CONN)
+        route_keep_together(shard, conn, parsed);
     if (definitions_takes_request(conn, &r))
         route_to_primaries(shard, conn, &r);
     else
@@ -701,7 +686,7 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
     struct buf error = {0};
     bool agrees = admission_check_client(shard, conn, parsed, &error) &&
                   (shard->slots != NULL || admission_check_server(shard, conn, parsed, &error)) &&
-                  !multi_should_queue(conn, command) && !route_is_ordered(conn, command) &&
+                  !multi_should_queue(conn, command) && !route_wait_is_ordered(conn, command) &&
                   !tracking_mode(conn);
     buf_deinit(&error);
     return agrees || !route_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn, NULL);
@@ -714,6 +699,7 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
     struct request r = route_request_of(conn, requests);
     r.charged_user = conn->usage->user_id;
     r.flags |= is_timed ? REQUEST_IS_TIMED : 0;
+    route_keep_together(shard, conn, requests);
     const struct conn_request *parsed = requests;
     do {
         dcheck(route_slow_path_agrees(shard, conn, parsed)); /* I4 */
@@ -731,6 +717,8 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
              LIKELY(route_has_capacity(shard, conn, r.command)) &&
              (!is_timed || LIKELY(!cold_budget_may_suspend(shard, conn) && turn_may_continue(shard, conn))));
+    if (shard->host.window.pipeline->uses_clock)
+        route_wait_note_clock(conn, requests, parsed);
     conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, (uint64_t)(parsed - requests));
     return (int)(parsed - requests);
 }
@@ -760,6 +748,8 @@ int route_commands(struct conn *conn, const struct conn_request *requests, int c
     bool is_routed = UNLIKELY(shard_conn_of(conn)->is_asking || shard_conn_of(conn)->migrate_job)
                          ? route_with_state(shard, conn, requests)
                          : route_slow_path(shard, conn, requests);
+    if (UNLIKELY(!is_routed))
+        turn_note_refusal(&shard_conn_of(conn)->turn, shard->host.window.pipeline);
     return is_routed ? 1 : 0;
 }
 
@@ -787,7 +777,7 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
     if (!reply_has_capacity(conn))
         return false;
     if (!parsed->is_simple && !reply_order_is_idle(&conn->order) &&
-        route_must_wait(conn->host->ctx, conn, parsed, parsed->command)) {
+        route_wait_for_earlier(conn->host->ctx, conn, parsed, parsed->command)) {
         conn->wait_position = conn->order.next;
         return false;
     }

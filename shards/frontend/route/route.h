@@ -26,8 +26,8 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *reque
 /* Sets request->to, with a new reply position, for a command that is sent in an ordered multicast. */
 void route_open_ordered(struct shard *shard, struct conn *conn, struct request *request);
 
-/* Records that the connection has a command in this iteration's ordered multicast. */
-void route_note_ordered(const struct shard *shard, struct conn *conn);
+/* Records that the connection has a command in this iteration's ordered multicast, which its others then join. */
+void route_note_ordered(struct shard *shard, struct conn *conn);
 
 /* Replies with a copy of `reply`, which depends on the given LSN of this shard (0: none). */
 void route_reply(struct shard *shard, struct conn *conn, struct buf_span reply, uint64_t lsn);

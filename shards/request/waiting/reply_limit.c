@@ -17,10 +17,20 @@ static inline size_t reply_bytes_max(const struct conn *conn) {
     return UNLIKELY(conn->is_primary) ? REPLY_IN_FLIGHT_BYTES : shard->reply_limit->in_flight_bytes;
 }
 
+/* A short pipeline that has begun below the limits may exceed them, unless the cold budget has lowered them. */
+ATTR_NOINLINE static bool reply_may_exceed_limits(const struct conn *conn) {
+    return conn_is_in_short_pipeline(conn) && reply_bytes_max(conn) == REPLY_IN_FLIGHT_BYTES;
+}
+
 ATTR_LINK_INLINE bool reply_has_capacity(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
-    return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_reached_wait_position(conn) &&
-                                outstanding * conn->reply_bytes_estimate < reply_bytes_max(conn));
+    if (outstanding == 0)
+        return true;
+    if (!reply_has_reached_wait_position(conn))
+        return false;
+    return LIKELY(outstanding < REPLY_IN_FLIGHT_MAX &&
+                  outstanding * conn->reply_bytes_estimate < reply_bytes_max(conn)) ||
+           reply_may_exceed_limits(conn);
 }
 
 void reply_check_resume(struct conn *conn) {

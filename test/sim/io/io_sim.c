@@ -23,7 +23,7 @@
 #define DISK_MIN_DEFAULT_NS   20000
 #define DISK_MAX_DEFAULT_NS   2000000
 #define SIM_ARENA_BYTES       ((size_t)256 << 10)
-#define READ_BYTES            ((size_t)16 << 10)
+#define READ_BYTES            ((size_t)64 << 10) /* as with epoll; more than a short pipeline */
 
 /* In io_stream.flags: a send was prepared in this iteration. */
 #define SIM_PREPARED (1U << 20)
