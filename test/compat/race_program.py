@@ -112,7 +112,7 @@ KEYLESS = "TIME; TIME; PING; ECHO {v}; SELECT 0; CLIENT GETNAME; DBSIZE"
 PUBLISHES = "PUBLISH channel{m} {v}; PUBLISH channel1 {v}; SPUBLISH channel1 {v}; PUBSUB NUMSUB channel1"
 SUBSCRIPTIONS = "SUBSCRIBE channel{m}; SUBSCRIBE channel1; PSUBSCRIBE channel*; SSUBSCRIBE channel1; UNSUBSCRIBE channel1"
 KEY_EVENTS = "__keyspace@0__:"
-SLOW = "EVAL 'for i = 1, 400000 do end' 1 slow{v}"
+SLOW = "EVAL 'for i = 1, 400000 do end' 1 {{{a}}}slow"  # on the shard of a key
 # Both functions run their arguments as commands. `count` also numbers its calls in a variable of its library.
 RUN_LINES = """local replies = {}
     for i, line in ipairs(args) do
@@ -127,11 +127,11 @@ LIBRARIES = {
 }
 
 # The share of the programs that may use each feature. Those with a fault use only the first table.
-FAULT_FEATURES = {"pipeline": 0.8, "keyless": 0.15, "multi": 0.25, "function": 0.2, "slow": 0.6, "pause": 0.6, "freeze": 0.3}
+FAULT_FEATURES = {"pipeline": 0.8, "keyless": 0.15, "multi": 0.25, "function": 0.2, "slow": 0.7, "pause": 0.4, "freeze": 0.3}
 FEATURES = {"pipeline": 0.25, "keyless": 0.5, "multi": 0.2, "function": 0.15, "slow": 0.25, "pause": 0.6, "freeze": 0.6, "close": 0.5}
 # Each program without a fault has one of these features, or sometimes two. The numbers are weights.
-RARE_FEATURES = {"pipeline": 3, "long": 1, "variable": 1, "undeclared": 1, "watch": 1, "keys": 4, "block": 6, "pubsub": 3, "events": 1,
-                 "tracking": 3}
+RARE_FEATURES = {"pipeline": 3, "long": 1, "variable": 1, "undeclared": 1, "watch": 1, "keys": 4, "block": 7, "pubsub": 3, "events": 1,
+                 "tracking": 2}
 FAULT_EVERY = 25  # seeds; a run with a fault starts a process, and costs as much as a hundred others
 
 
@@ -247,9 +247,12 @@ class Generator:
     def pause(self):
         return [Action(Kind.PAUSE, seconds=self.rng.choice((0.0001, 0.001)))]
 
+    def slow_command(self):
+        return self.send_line(Kind.SLOW, self.fill(SLOW, self.some_keys()))
+
     def timing(self):
         """What happens before a step, to spread or to bunch the steps."""
-        makers = (("pause", self.pause), ("slow", lambda: self.send_line(Kind.SLOW, self.fill(SLOW))), ("freeze", lambda: [Action(Kind.FREEZE)]))
+        makers = (("pause", self.pause), ("slow", self.slow_command), ("freeze", lambda: [Action(Kind.FREEZE)]))
         return [action for feature, maker in makers if feature in self.features and self.rng.random() < 0.4 for action in maker()]
 
     def step(self):
@@ -274,10 +277,11 @@ class Generator:
         keys = tuple(key for keys in self.keys.values() for key in keys)
         share = rng.choice((0, 0.3) if "block" in self.features else (0.3, 0.7))  # of the keys that exist at the start
         setup = tuple(self.fill(TYPES[type_of(key)].create, (key, "")) for key in keys if type_of(key) == "stream" or rng.random() < share)
-        actions = [action for _ in range(rng.randint(3, 8)) for action in self.step()]
+        length = rng.randint(3, 8) if self.fault in (None, Fault.COPY) else rng.randint(2, 4)  # a kill concerns the last steps
+        actions = [action for _ in range(length) for action in self.step()]
         if self.fault is Fault.COPY:
             actions.insert(rng.randrange(len(actions) // 2 + 1), Action(Kind.COPY))
-        elif self.fault and "pause" in self.features and actions[-1].kind is not Kind.AWAIT:
+        elif self.fault and actions[-1].kind is not Kind.AWAIT:
             actions += self.pause()
         ballast = BALLAST_KEYS if "keys" in self.features and rng.random() < 0.5 else 0
         program = Program(self.seed, keys, setup, possible(actions), ballast, self.fault)
