@@ -19,7 +19,7 @@ from support.resp import quote, split_line
 
 CONNECTIONS = 5
 ORDERS_MAX = 120
-BALLAST_KEYS = 3000
+BALLAST_KEYS = 30000
 
 
 class Kind(enum.Enum):
@@ -231,7 +231,8 @@ class Generator:
 
     def block(self):
         keys = self.some_keys()
-        return self.send_line(Kind.BLOCK, self.fill(TYPES[type_of(keys[0])].blocks, keys))
+        sent = self.send_line(Kind.BLOCK, self.fill(TYPES[type_of(keys[0])].blocks, keys))
+        return sent + self.pause() if self.rng.random() < 0.5 else sent
 
     def fill_cache(self):
         connection, key = self.next_connection(), self.some_keys()[0]
@@ -283,7 +284,7 @@ class Generator:
             actions.insert(rng.randrange(len(actions) // 2 + 1), Action(Kind.COPY))
         elif self.fault and actions[-1].kind is not Kind.AWAIT:
             actions += self.pause()
-        ballast = BALLAST_KEYS if "keys" in self.features and rng.random() < 0.5 else 0
+        ballast = BALLAST_KEYS if "keys" in self.features and rng.random() < 0.7 else 0
         program = Program(self.seed, keys, setup, possible(actions), ballast, self.fault)
         while len(list(itertools.islice(orders(program), ORDERS_MAX + 1))) > ORDERS_MAX:
             last = max(index for index, action in enumerate(program.actions) if action.kind in STEPS)
