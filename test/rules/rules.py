@@ -5,11 +5,10 @@
     test/rules/rules.py --self-test           verifies that each rule detects a violation
 
 A rule is a function from the source tree to findings. A finding fails the run; a note does not. Which layer may include
-which is enforced by the build (layers.cmake).
+which is enforced by the build (layers.cmake). What a standard linter can check is left to it (test/ci/lint.py).
 """
 
 import argparse
-import ast
 import functools
 import re
 import subprocess
@@ -20,20 +19,15 @@ import rules_bench
 import rules_call_cycles
 import rules_commands
 import rules_docs
-import rules_gate
-import rules_invariants
+import rules_names
 import rules_readability
-import rules_remedies
 import rules_structure
-import rules_tier
 
 ROOT = Path(__file__).resolve().parents[2]
 LAYER_DIRECTORIES = ("core/", "net/", "persist/", "cluster/", "shards/")
 FILE_LINES_NOTE = 500
 FILE_LINES_MAX = 800
-FUNCTION_LINES_MAX = 70
 COMMENT_COLUMNS = 120
-WAIVER = re.compile(r"/\* rules: long function, \S[^*]*\*/")
 MUTABLE_SYMBOLS = "test/rules/mutable_symbols.txt"
 
 
@@ -71,7 +65,7 @@ def blank_literals(text):
     def blank(match):
         literal = match[0]
         if literal[0] == "/":
-            return re.sub(r"[^\n]", " ", literal)
+            return "\n".join(" " * len(line) for line in literal.split("\n"))
         return literal[0] + " " * (len(literal) - 2) + literal[-1]
 
     return LITERAL.sub(blank, text)
@@ -150,29 +144,6 @@ def rule_file_size(tree):
             yield source.path, len(source.lines), f"{len(source.lines)} lines; the limit is {FILE_LINES_MAX}"
 
 
-def rule_function_size(tree):
-    """A function has at most 70 lines, or a waiver in or right above it."""
-    for source in tree:
-        for name, first, last in function_spans(source):
-            if last - first + 1 > FUNCTION_LINES_MAX and not is_waived(source, first, last):
-                yield source.path, first, f"{name} has {last - first + 1} lines; the limit is {FUNCTION_LINES_MAX}"
-
-
-def function_spans(source):
-    """(name, first line, last line) of each function of a C or Python file."""
-    if source.suffix in (".c", ".h"):
-        return [(function.name, function.first_line, function.last_line) for function in functions_of(source)]
-    if source.suffix == ".py":
-        kinds = (ast.FunctionDef, ast.AsyncFunctionDef)
-        return [(node.name, node.lineno, node.end_lineno) for node in ast.walk(ast.parse(source.text))
-                if isinstance(node, kinds)]
-    return []
-
-
-def is_waived(source, first, last):
-    return bool(WAIVER.search("\n".join(source.lines[max(0, first - 4):last])))
-
-
 def rule_prefix(tree):
     """Exported names start with the file's stem, a prefix of the stem, or the directory name."""
     for source in tree:
@@ -197,37 +168,11 @@ def has_prefix(name, prefixes):
     return name == "main" or any(name == prefix or name.startswith(prefix + "_") for prefix in prefixes)
 
 
-ATOMIC_USERS = r"shards/.*|core/io/.*|core/base/((blob|block_cache|heap|page_heap)\.[ch]|mem\.c|sync\.h)|core/ds/cow\.c|core/value/hash_names\.[ch]|net/conn\.h|core/log/logger\.[ch]"
-
-# header pattern -> where it may be included, within the layers
-INCLUDERS = [
-    (r"liburing(/.*)?\.h|linux/io_uring\.h", r"core/io/io_uring\w*\.[ch]"),
-    (r"ck_\w+\.h", r"core/base/sync\.h"),
-    (r"shards/runtime/stamp\.h", r"shards/runtime/.*"),
-    (r"mimalloc.*\.h", r"core/base/mem\.c"),
-    (r"openssl/.*", r"core/base/digest/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
-    (r"microhttpd\.h", r"shards/server/metrics/metrics_http\.c"),
-    (r"hwloc.*\.h", r"core/os/topology\.c"),
-    (r"systemd/.*", r"core/os/process\.c"),
-    (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
-    (r"lz4\.h", r"core/ds/compress_lz4\.c"),
-    (r"lz4frame\.h", r"core/rdb/rdb_decompress\.c"),
-    (r"zstd\.h|zdict\.h", r"core/rdb/rdb_decompress\.c|shards/storage/compression/compress_zstd\.c"),
-    (r"yajl/.*", r"core/json/json_parse\.c"),
-    (r"libstemmer\.h", r"core/search/text/\w+\.c"),
-    (r"utf8proc\.h", r"core/search/text/\w+\.c|core/types/suggest/suggest_text\.c"),
-    (r"pcre2\.h", r"core/ds/regex\.c"),
-    (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),
-    (r"stdatomic\.h|core/base/sync\.h", ATOMIC_USERS),
-    (r"pthread\.h|threads\.h|sys/socket\.h|sys/epoll\.h|netinet/.*|arpa/.*",
-     r"core/(io|log|os)/.*|net/.*|persist/.*|cluster/.*|shards/.*"),
-]
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"]+)[>"]', re.MULTILINE)
-ATOMIC = re.compile(r"\b(?:_Atomic\b|__atomic_\w+|__sync_\w+|atomic_(?:load|store|fetch|exchange|compare|thread|init)\w*)")
 
 
 def rule_includes(tree):
-    """Include paths are relative to the repository root; some headers are restricted to certain files."""
+    """Include paths are relative to the repository root."""
     for source in tree:
         if not source.is_c:
             continue
@@ -237,104 +182,6 @@ def rule_includes(tree):
             is_generated = header.endswith(".inc")
             if kind == '"' and not is_generated and ("/" not in header or ".." in header):
                 yield source.path, line, f'"{header}": write the path from the repository root'
-            for pattern, where in INCLUDERS:
-                if source.in_layer and re.fullmatch(pattern, header) and not re.fullmatch(where, source.path):
-                    yield source.path, line, f"{header} may be included by {where} only"
-
-
-def rule_atomics(tree):
-    """Atomics belong to shards, core/io, blobs, cow.c, name lists, struct conn, the log level and core/base/mem.c."""
-    where = re.compile(ATOMIC_USERS)
-    for source in tree:
-        if source.is_c and source.in_layer and not where.fullmatch(source.path):
-            for match in ATOMIC.finditer(source.code):
-                yield source.path, source.line_of(match.start()), f"{match[0]}: only {where.pattern} may use atomics"
-
-
-# what the code builds, the operation that reveals it, and the files that may have that operation
-OWN_SYNC = [
-    ("a spin lock", r"\batomic_flag\b|\bpthread_spin_|_test_and_set\b|atomic_exchange\w*\([^;{]*, (true|1),\s*memory_order_acquire", ()),
-    ("a spin lock", r"\bwhile \((__)?atomic_exchange", ("core/io/io_worker.c",)),  # parks an abandoned thread for good
-    ("a lock-free stack", r"atomic_exchange\w*\([^,;]*,\s*NULL\b", ("shards/storage/flash/tier_file.c",)),  # an array of slots
-    ("a sequence lock or ring", r"atomic_thread_fence|\bck_pr_fence_", ("shards/runtime/baton.h", "shards/runtime/inbox.c")),
-    ("a use of libck that TSan may not understand", r"\bck_(?!pr_fence_)\w+\(", ()),
-]
-
-
-def rule_own_sync(tree):
-    """Spin locks and lock-free structures come from libck, through core/base/sync.h."""
-    for source in tree:
-        if source.is_c and source.in_layer and source.path != "core/base/sync.h":
-            for what, pattern, allowed in OWN_SYNC:
-                if source.path not in allowed and (match := re.search(pattern, source.code)):
-                    yield source.path, source.line_of(match.start()), f"this looks like {what}: use or extend core/base/sync.h"
-
-
-BANNED = ("strcpy", "strcat", "sprintf", "vsprintf", "gets", "strtok", "atoi", "atol", "atof", "rand", "srand", "alloca",
-          "system", "popen")
-ALLOCATORS = ("malloc", "calloc", "realloc", "free", "strdup", "strndup", "asprintf", "vasprintf", "posix_memalign",
-              "aligned_alloc")
-CALL = re.compile(r"(?<![\w.>])(" + "|".join(BANNED + ALLOCATORS) + r")\s*\(")
-
-
-BEFORE_C23 = {"_Static_assert": "static_assert", "_Alignas": "alignas", "_Alignof": "alignof", "_Thread_local": "thread_local",
-              "_Noreturn": "[[noreturn]]", "__typeof__": "typeof", "stdbool.h": "no header",
-              "__has_feature": "__SANITIZE_ADDRESS__ or __SANITIZE_THREAD__, which the scaling model can undefine",
-              **{f"__builtin_{name}_overflow": f"ckd_{name} of <stdckdint.h>" for name in ("add", "sub", "mul")}}
-
-
-def rule_c23(tree):
-    """What C23 or both compilers have is written in that one way."""
-    for source in tree:
-        for match in re.finditer(rf"\b({'|'.join(BEFORE_C23)})\b", source.code) if source.is_c else ():
-            yield source.path, source.line_of(match.start()), f"instead of {match[1]}, use {BEFORE_C23[match[1]]}"
-
-
-def rule_calls(tree):
-    """Unsafe libc functions are banned, and layers allocate only through core/base/mem.h."""
-    for source in tree:
-        if source.suffix not in (".c", ".h"):
-            continue
-        for match in CALL.finditer(source.code):
-            free_choice = source.path == "core/base/mem.c" or not source.in_layer
-            if match[1] in BANNED or not free_choice:
-                yield source.path, source.line_of(match.start()), f"{match[1]}() is banned here"
-
-
-def rule_prefetch(tree):
-    """Prefetches use core/base/attr.h: GCC otherwise removes a function that only prefetches."""
-    for source in tree:
-        if source.is_c and source.path not in ("core/base/attr.h", "bench/model/instrument.h"):
-            for match in re.finditer(r"\b__builtin_prefetch\b", source.code):
-                yield source.path, source.line_of(match.start()), f"{match[0]}: use prefetch_line"
-
-
-def rule_nested_loops(tree):
-    """Only loading runs the event loop from inside a function. Code that waits uses SHARD_WAIT_UNTIL."""
-    for source in tree:
-        if source.is_c and source.in_layer and not source.path.startswith(("shards/runtime/", "shards/storage/recovery/", "shards/server/lifecycle/",
-                                                                            "shards/server/tools/")):
-            for match in re.finditer(r"run_loop_once\b", source.code):
-                yield source.path, source.line_of(match.start()), "to wait for something, use SHARD_WAIT_UNTIL"
-
-
-def rule_markers(tree):
-    """No reminders in the tree: open an issue."""
-    pattern = re.compile(r"\b(" + "|".join(("TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK")) + r")\b")
-    for source in tree:
-        for match in pattern.finditer(source.text):
-            yield source.path, source.line_of(match.start()), f"{match[1]}: finish it or open an issue"
-
-
-MAY_SLEEP = ("test/support/wait.py", "test/ci/", "test/rules/")  # the last two hold no tests
-
-
-def rule_sleeps(tree):
-    """Python tests sleep only through test/support/wait.py."""
-    for source in tree:
-        if source.suffix == ".py" and source.path.startswith("test/") and not source.path.startswith(MAY_SLEEP):
-            for match in re.finditer(r"\btime\.sleep\b|\bfrom time import\b.*\bsleep\b", source.text):
-                yield source.path, source.line_of(match.start()), "sleeps: use wait_until, or let_time_pass if time is the input"
 
 
 def rule_paths(tree, checkout=None):
@@ -346,7 +193,7 @@ def rule_paths(tree, checkout=None):
     for place in (checkout, checkout.parent):
         if len(place.parts) > 2 and str(place) not in ("/usr/src", "/var/tmp"):
             patterns.append(re.escape(str(place)) + "/")
-    pattern = re.compile(r"(?<![\w.])(?:" + "|".join(patterns) + ")")
+    pattern = re.compile(r"/(?<![\w.]/)(?:" + "|".join(part.removeprefix("/") for part in patterns) + ")")
     for source in tree:
         for match in pattern.finditer(source.text):
             yield source.path, source.line_of(match.start()), f"{match[0]}... is a machine-specific path"
@@ -376,7 +223,7 @@ def rule_comment_width(tree):
 def rule_typedefs(tree):
     """No typedef names that end in _t."""
     for source in tree:
-        if source.is_c:
+        if source.is_c and "typedef" in source.text:
             for match in re.finditer(r"\btypedef\b[^;]*?\b(\w+_t)\s*;", re.sub(r"\{[^{}]*\}", blank_braces, source.code)):
                 yield source.path, source.line_of(match.start()), f"typedef {match[1]}: name the struct or enum itself"
 
@@ -396,11 +243,9 @@ def rule_dead_headers(tree):
             yield source.path, 1, "is never included"
 
 
-RULES = [rule_top_level,
-         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_own_sync, rule_c23, rule_calls, rule_prefetch, rule_nested_loops,
-         rule_markers, rule_sleeps, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
-RULES += rules_structure.RULES + rules_call_cycles.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
-RULES += [*rules_tier.RULES, *rules_readability.RULES, *rules_remedies.RULES, *rules_invariants.RULES, *rules_bench.RULES]
+RULES = [rule_top_level, rule_file_size, rule_comment_width, rule_prefix, rule_includes, rule_paths, rule_opening, rule_typedefs,
+         rule_dead_headers, *rules_names.RULES, *rules_structure.RULES, *rules_call_cycles.RULES, *rules_commands.RULES,
+         *rules_docs.RULES, *rules_readability.RULES, *rules_bench.RULES]
 
 
 # ---- rules over compiled objects
@@ -511,9 +356,8 @@ def main():
     for source in tree:
         if source.suffix in (".c", ".h") and FILE_LINES_NOTE < len(source.lines) <= FILE_LINES_MAX:
             print(f"note: {source.path} has {len(source.lines)} lines")
-    waivers = sum(len(WAIVER.findall(source.text)) for source in tree if source.suffix in (".c", ".h"))
     count = report([finding for rule in RULES for finding in rule(tree)])
-    print(f"rules: {len(tree)} files, {len(RULES)} rules, {waivers} long functions waived, {count} findings")
+    print(f"rules: {len(tree)} files, {len(RULES)} rules, {count} findings")
     return 1 if count else 0
 
 

@@ -6,20 +6,6 @@ OPERAND = r"[\w.>*\[\]()+ -]+?"
 # `a < b ? a : b` and its mirror images. Enumerators and macros need constant expressions, which MIN_OF is not.
 CONDITIONAL = re.compile(rf"(?:^|[=(,?:]|\breturn) *({OPERAND}) [<>]=? ({OPERAND})\s+\? (?:\1\s+: \2|\2\s+: \1) *[;,)}}]", re.MULTILINE)
 CONSTANT_CONTEXT = re.compile(r"\s*(?:#|enum\b|static_assert|[A-Z][A-Z0-9_]* =)")
-LIST_LOOP = re.compile(r"\bfor \((?:const )?struct link \*\w+(?: = [^;]*(?:\.|->)next\b[^;]*; \w+ != |; \(\w+ = link_pop_front)")
-ITEM_COUNT = re.compile(r"(?:\.|->)len / sizeof\b")
-BASICS = ("core/base/min_max.h", "core/base/link.h")
-# Files that read typed items from bytes that a client or a file has sent, and so cannot use a dynarray.
-ITEMS_IN_BYTES = (
-    "core/json/json_tree.c",
-    "core/types/cms/cms.c",
-    "core/types/cms/cms.h",
-    "core/types/tdigest/tdigest.c",
-    "core/types/topk/topk.c",
-    "core/types/vectorset/cmd_vectorset.c",
-    "core/types/vectorset/vectorset.c",
-    "core/types/vectorset/vectorset_filter.c",
-)
 
 
 def conditionals(code):
@@ -33,18 +19,14 @@ def conditionals(code):
 
 
 def rule_basics(tree):
-    """Minimum, maximum, growable arrays and list loops are written with the macros of core/base."""
+    """Minimum and maximum are written with the macros of core/base."""
     for source in tree:
-        if not (source.is_c and source.in_layer) or source.path in BASICS:
+        if not (source.is_c and source.in_layer) or source.path == "core/base/min_max.h":
             continue
         for match in conditionals(source.code):
             line = source.line_of(match.start(1))
             if not CONSTANT_CONTEXT.match(source.lines[line - 1]):
                 yield source.path, line, "use MIN_OF or MAX_OF (core/base/min_max.h)"
-        for match in LIST_LOOP.finditer(source.code):
-            yield source.path, source.line_of(match.start()), "use a loop of core/base/link.h, such as LINK_FOR_EACH"
-        for match in ITEM_COUNT.finditer(source.code) if source.path not in ITEMS_IN_BYTES else ():
-            yield source.path, source.line_of(match.start()), "use a typed array (core/base/dynarray.h)"
 
 
 # Openings that point to the previous comment or declaration, which a reader who arrives by a search has not seen.

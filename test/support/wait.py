@@ -1,4 +1,4 @@
-"""Waiting for conditions, and the only place where tests sleep (test/rules/rules.py checks that).
+"""Waiting for conditions, and the only place where tests sleep (.ruff.toml bans it elsewhere).
 
 A time limit here only turns a hang into a failure; it is never the behaviour under test.
 """

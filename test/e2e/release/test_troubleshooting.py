@@ -1,6 +1,6 @@
 """Provokes symptoms, and applies the remedies that their messages or docs/guides/TROUBLESHOOTING.md give.
 
-test/rules/remedies.txt names the tests of each entry of that guide. The others are in test_quick_remedies.py, or with their features."""
+The tests of that guide's other entries are in test_quick_remedies.py, or with their features."""
 
 import contextlib
 import re

@@ -62,6 +62,7 @@ Test(repl_log, nothing_leaves_from_an_open_reservation_on) {
     repl_log_deinit(&log);
 }
 
+/* I3 of repl_log.c. Sees writes, and only those reads that change the result. */
 Test(repl_log, a_guest_leaves_the_link_and_the_flags_of_a_reservation_to_its_owner) {
     struct repl_log guest;
     open_log(&guest);

@@ -30,6 +30,7 @@ static bool write_block(struct replica_block_queue *queue, uint64_t offset) {
     return replica_blocks__write(queue);
 }
 
+/* I2 of replica_blocks.c. Interleaves whole calls, and not the two steps inside each. */
 Test(repl_races, the_end_of_a_snapshot_awaits_running_writes_and_refuses_later_ones) {
     struct replica_blocks blocks = {0};
     struct replica_block_queue queue;
@@ -101,6 +102,7 @@ static void interleave(void (*outer)(void), void (*inner)(void)) {
     }
 }
 
+/* I1 of repl_commit.c. Has every order of the steps, but no weak memory. */
 Test(repl_races, a_shard_sees_an_acknowledged_round_or_gets_a_message) {
     struct repl_session session = {
         .replica = {.state = REPL_STATE_ONLINE, .is_psync = true, .peer.port = 1, .ack.applied = INT64_MAX},

@@ -221,6 +221,7 @@ static void expect_promise(enum gate_reason promised, uint32_t reasons) {
         }
 }
 
+/* Of I3 in repl_handover.c, this shows that the closed gate stops active expiry, but not that a handover closes it. */
 Test(gate_promise, each_reason_keeps_its_promise_for_each_kind_of_work) {
     for (enum gate_reason reason = 0; reason < GATE_REASON_COUNT; reason++)
         expect_promise(reason, with_companions(reason));
