@@ -56,6 +56,7 @@ void config_deinit(struct config *cfg) {
     free_renames(cfg);
     config_lines_clear(&cfg->acl_lines);
     config_lines_clear(&cfg->sentinel_lines);
+    config_lines_clear(&cfg->pipes);
     mem_free(cfg->start_dir);
     mem_free(cfg->overrides);
     mem_free(cfg->default_user_place);

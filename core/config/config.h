@@ -187,8 +187,8 @@ unsigned config_digest_index(unsigned id);
 void config_digest_file(const struct config *cfg, struct bytes text, struct config_digests *digests_out);
 
 /* Gives the *external* lines, which the next start will load but no rewrite can change: those of the files that `text`
- * includes, as they are now, of the standard input and of the command line. Each has at least two words. Skips what it
- * cannot read. Free them with config_lines_clear. */
+ * includes, as they are now or, for a pipe, were at the start, of the standard input and of the command line. Each has
+ * at least two words. Skips what it cannot read. Free them with config_lines_clear. */
 void config_find_external(const struct config *cfg, struct bytes text, struct config_lines *lines_out);
 
 /* True if a start with the file contents `text` and the external lines would have a `requirepass`. */

@@ -31,6 +31,7 @@ struct parser {
     unsigned line_number;
     /* If set, the parser only follows includes and adds their lines here. It skips errors, and has no `cfg`. */
     struct config_lines *external;
+    const struct config_lines *pipes; /* with `external`: config.pipes */
     const char *start_dir; /* the prefix for relative includes; NULL: they start from the working directory */
 };
 
@@ -441,12 +442,37 @@ static bool read_whole(const char *path, struct buf *text_out, struct buf *error
     return e == ERR_OK;
 }
 
+/* Reads a file, and remembers the text of a pipe, whose second read would wait for ever. */
+static bool read_first_time(struct parser *parser, const char *path, struct buf *text_out) {
+    bool is_regular = io_fs_is_regular(io_system_fs(), path);
+    if (!read_whole(path, text_out, parser->error_out))
+        return false;
+    if (is_regular)
+        return true;
+    const char *start_dir = parser->cfg->start_dir;
+    struct buf full = {0};
+    buf_printf(&full, "%s%s", path[0] != '/' && start_dir != NULL ? start_dir : "", path);
+    config_lines_add(&parser->cfg->pipes, (struct bytes[]){buf_bytes(&full), buf_bytes(text_out)}, 2);
+    buf_deinit(&full);
+    return true;
+}
+
+/* Gives what the next start will read. A pipe is expected to have the same text as last time. */
+static bool read_again(const struct parser *parser, const char *path, struct buf *text_out) {
+    for (size_t i = 0; i < parser->pipes->count; i++) {
+        if (strcmp(parser->pipes->items[i].items[0], path) == 0) {
+            buf_put_bytes(text_out, bytes_cstr(parser->pipes->items[i].items[1]));
+            return true;
+        }
+    }
+    return !io_fs_is_regular(io_system_fs(), path) || read_whole(path, text_out, parser->error_out);
+}
+
 static bool read_file(struct parser *parser, const char *path) {
-    if (parser->external != NULL && !io_fs_is_regular(io_system_fs(), path))
-        return true; /* a second read of a pipe would wait for ever */
     struct buf text;
     buf_init(&text);
-    bool is_read = read_whole(path, &text, parser->error_out);
+    bool is_read =
+        parser->external != NULL ? read_again(parser, path, &text) : read_first_time(parser, path, &text);
     if (is_read) {
         struct parser inner = *parser;
         inner.depth++;
@@ -479,8 +505,11 @@ bool config_load_file(struct config *cfg, const char *path, struct buf *error_ou
 static void collect_lines(const struct config *cfg, struct bytes text, int depth,
                           struct config_lines *lines_out) {
     struct buf error = {0};
-    struct parser parser = {
-        .error_out = &error, .depth = depth, .external = lines_out, .start_dir = cfg->start_dir};
+    struct parser parser = {.error_out = &error,
+                            .depth = depth,
+                            .external = lines_out,
+                            .pipes = &cfg->pipes,
+                            .start_dir = cfg->start_dir};
     *lines_out = (struct config_lines){0};
     (void)read_text(&parser, text);
     parser.depth++;

@@ -204,7 +204,8 @@ struct config {
     bool is_sentinel; /* started with --sentinel, or under a name that ends in -sentinel */
     bool says_no_one; /* `replicaof` is empty because it was set so, and not by default */
 
-    /* For config_find_external. Either may be NULL, and config_copy leaves them out. */
+    /* For config_find_external. Each may be empty, and config_copy leaves them out. */
+    struct config_lines pipes; /* the path and text of each file that has been loaded but is not regular */
     char *start_dir; /* the directory that relative `include` paths start from, with a final slash */
     char *overrides; /* the lines of the standard input and the command line */
 

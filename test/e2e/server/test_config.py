@@ -132,6 +132,18 @@ def test_a_named_pipe_is_read_only_once(new_server, tmp_path, is_included):
         assert client.pipeline("CONFIG SET hz 20", "CLIENT SETNAME sentinel-basalt-1", "CONFIG REWRITE") == ["OK"] * 3
 
 
+def test_rewrite_does_not_repeat_a_user_from_a_pipe(new_server, tmp_path):
+    """The next start would refuse the second declaration."""
+    os.mkfifo(pipe := tmp_path / "pipe")
+    (outer := tmp_path / "outer").write_text(f"include {pipe}\n")
+    server = new_server(start=False, shards=1)
+    server.command = lambda plain=server.command: [plain()[0], str(outer), *plain()[1:]]
+    for _ in range(2):
+        threading.Thread(target=pipe.write_text, args=["user app on >secret ~* +get\n"], daemon=True).start()
+        assert server.start().client().pipeline("CONFIG REWRITE", "AUTH app secret") == ["OK", "OK"]
+        assert "user app" not in outer.read_text() and server.terminate() == 0
+
+
 def test_rewrite_refuses_what_is_not_a_regular_file(new_server, tmp_path):
     (path := tmp_path / "basalt.conf").write_text("timeout 123\n")
     server = new_server(start=False)
