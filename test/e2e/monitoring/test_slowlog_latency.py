@@ -65,6 +65,12 @@ def test_long_arguments_are_truncated_and_secrets_redacted(client):
     assert b"hidden" not in b" ".join(entries[b"CONFIG"])
 
 
+def test_user_names_are_redacted(client):
+    client.pipeline("SLOWLOG RESET", "CONFIG SET slowlog-log-slower-than 0", "ACL GETUSER alice", "ACL DELUSER alice bob")
+    logged = [entry[3] for entry in client("SLOWLOG", "GET", "-1") if entry[3][0] == b"ACL"]
+    assert logged == [[b"ACL", b"DELUSER", b"(redacted)", b"(redacted)"], [b"ACL", b"GETUSER", b"(redacted)"]]
+
+
 def test_more_than_32_arguments_are_counted(server):
     client = server.client()
     client("SLOWLOG", "RESET")
