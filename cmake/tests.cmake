@@ -269,10 +269,10 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61 64 77) # these take seconds to find
-    foreach(bug RANGE 1 78)
+    foreach(bug RANGE 1 79)
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66 OR bug EQUAL 71 OR bug EQUAL 72
-           OR bug EQUAL 75 OR bug EQUAL 76)
+           OR bug EQUAL 75 OR bug EQUAL 76 OR bug EQUAL 79)
             set(program crash_sim)
         elseif((bug GREATER 40 AND bug LESS 51) OR bug EQUAL 77 OR bug EQUAL 78)
             set(program replica_sim)

@@ -79,6 +79,7 @@ void repl_log_end_group(struct repl_log *log) {
         log->tail = NULL;
     log->record.position.is_group = false;
     log->record.position.writers = 0;
+    log->record.position.is_chain = false;
     repl_log_next_request(log);
 }
 

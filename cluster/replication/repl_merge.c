@@ -129,7 +129,8 @@ static void end_request(struct merge *m) {
 
 static void emit(struct merge *m, const struct source *source) {
     const struct repl_record *record = &source->cursor.record;
-    bool are_parts = record->position.writers != 0 && m->first.position.writers != 0;
+    bool are_parts =
+        record->position.writers != 0 && m->first.position.writers != 0 && !record->position.is_chain;
     if ((source != m->first_source && !are_parts) || !repl_record_is_same_request(record, &m->first))
         end_request(m);
     if (m->command_count == 0) {

@@ -1,8 +1,9 @@
 /* repl_received.c: writes the frames with a replica's input, and finds the unapplied writes in them after a crash.
  *
  * The problem is to tell exactly which of the received writes the recovered data has. Rounds are easy: each is in the
- * AOF whole or not at all, together with a round frame. But the commands of the link run on many shards at once, and a
- * crash leaves another prefix of them in each segment. Example, where `a` belongs to shard 0 and `b` to shard 1:
+ * AOF whole or not at all, together with a round frame. But the commands of the link run on many shards at once, and
+ * up to version 0.3.1 a crash left another prefix of them in each segment. Example, where `a` belongs to shard 0 and
+ * `b` to shard 1:
  *
  *   link frame    7: INCR a   8: INCR b   9: INCR a   10: INCR b   11: INCR a
  *   segment 0    has run 9
@@ -25,8 +26,10 @@
  *   2 records  the stream's index and seed, the position of the records, a position before which none is needed, and
  *              strings: text, then pairs of a large value and text
  *   3 round    the ENDS after the rounds of its transaction; it follows the first participant's `b` frame
+ *   4 prefix   ENDS up to which the streams are a prefix of the primary's order; the records may not be here yet
  *
- *   FLAGS   1: it replaces all earlier link frames; 2: the shard streams have all writes after those of the link
+ *   FLAGS   1: it replaces all earlier link frames; 2: the shard streams have all writes after those of the link;
+ *           4: there are prefix frames
  *   NAMES   32 bits each: whose command names the link has (0 the original ones, 1 Basalt's, 2 a stock primary's), and
  *           the digest of this server's new names
  *   OFFSET  all is applied up to here, where DB is selected. ID is zeros if the AOF may lack some of that.
@@ -37,6 +40,9 @@
  * beyond recovery's cut still count. The writes are ignored if the start has skipped anything, if they need new names
  * whose digest has changed, or if the tail table marks the last link frame as *stale*. It does so for an incomplete
  * copy, for missing durable writes, after --cut-aof, and after --fix-aof unless the segments are complete.
+ *
+ * Each host may have left records in its socket, so with flag 4 the records count only up to the last prefix that they
+ * all reach (repl_cut.h).
  *
  * No input frames are appended during a disk error. Recovery truncates those that follow a dropped transaction, so a
  * second crash loses them if it comes before the start has appended them again. A promotion is one more link, whose
@@ -56,7 +62,7 @@
 #include "core/base/pack.h"
 #include "core/command/command.h"
 
-enum input_frame_kind { INPUT_FRAME_LINK = 1, INPUT_FRAME_RECORDS, INPUT_FRAME_ROUND };
+enum input_frame_kind { INPUT_FRAME_LINK = 1, INPUT_FRAME_RECORDS, INPUT_FRAME_ROUND, INPUT_FRAME_PREFIX };
 
 /* ---- writing ---- */
 
@@ -100,6 +106,11 @@ void repl_received_put_round(struct buf *to, const struct repl_received_ends *en
     put_ends(to, ends);
 }
 
+void repl_received_put_prefix(struct buf *to, const struct repl_received_ends *ends) {
+    pack_put_u64(to, INPUT_FRAME_PREFIX);
+    put_ends(to, ends);
+}
+
 /* ---- collecting the input frames ---- */
 
 /* What the input frames hold of one shard stream. Positions are those of repl_received_ends. */
@@ -124,6 +135,7 @@ struct repl_received {
     struct buf earlier; /* the unapplied writes that `input` may bring again */
     struct buf input;   /* the link's commands from `input_start` on */
     int64_t input_start;
+    struct buf prefixes; /* the ENDS of the prefix frames that may lie beyond `ends` */
     struct logged_stream streams[SHARDS_MAX];
     struct logged_segment segments[SHARDS_MAX];
 };
@@ -139,6 +151,7 @@ void repl_received_free(struct repl_received *received) {
         buf_deinit(&received->streams[i].records);
     buf_deinit(&received->earlier);
     buf_deinit(&received->input);
+    buf_deinit(&received->prefixes);
     mem_free(received);
 }
 
@@ -152,6 +165,35 @@ static bool take_ends(struct pack_reader *in, struct repl_received_ends *ends) {
     ends->count = pack_take_up_to(in, SHARDS_MAX);
     take_fixed(in, ends->bytes, ends->count * sizeof *ends->bytes);
     return !in->has_failed;
+}
+
+static bool add_prefix(struct repl_received *r, const struct repl_received_frame *frame,
+                       struct pack_reader in) {
+    struct repl_received_ends ends;
+    if (frame->shard != 0 || !take_ends(&in, &ends)) /* I3 */
+        return false;
+    put_ends(&r->prefixes, &ends);
+    return true;
+}
+
+/* True if `prefix` is of the same streams as `ends`, and further in one of them. */
+static bool is_beyond(const struct repl_received_ends *prefix, const struct repl_received_ends *ends) {
+    if (prefix->id != ends->id || prefix->count != ends->count)
+        return false;
+    for (unsigned i = 0; i < ends->count; i++)
+        if (prefix->bytes[i] > ends->bytes[i])
+            return true;
+    return false;
+}
+
+static void forget_applied_prefixes(struct repl_received *r) {
+    struct pack_reader in = {.rest = buf_bytes(&r->prefixes)};
+    struct repl_received_ends prefix;
+    size_t applied = 0;
+    while (in.rest.len != 0 && take_ends(&in, &prefix) && !is_beyond(&prefix, &r->ends))
+        applied = r->prefixes.len - in.rest.len;
+    if (applied != 0)
+        buf_consume(&r->prefixes, applied);
 }
 
 static bool add_link(struct repl_received *r, const struct repl_received_frame *frame,
@@ -185,6 +227,7 @@ static bool add_link(struct repl_received *r, const struct repl_received_frame *
     }
     r->link = link;
     r->ends = ends;
+    forget_applied_prefixes(r);
     r->placement = *frame->placement;
     return true;
 }
@@ -238,10 +281,14 @@ bool repl_received_add(struct repl_received *received, const struct repl_receive
     if (in.rest.len == 0)
         return false;
     uint64_t kind = pack_take_u64(&in);
-    bool is_valid = kind == INPUT_FRAME_LINK ? add_link(received, frame, in)
-                    : kind == INPUT_FRAME_RECORDS
-                        ? add_records(received, frame, in)
-                        : kind == INPUT_FRAME_ROUND && (!frame->is_kept || take_ends(&in, &segment->round));
+    bool is_valid = false;
+    switch (kind) {
+    case INPUT_FRAME_LINK: is_valid = add_link(received, frame, in); break;
+    case INPUT_FRAME_RECORDS: is_valid = add_records(received, frame, in); break;
+    case INPUT_FRAME_ROUND: is_valid = !frame->is_kept || take_ends(&in, &segment->round); break;
+    case INPUT_FRAME_PREFIX: is_valid = add_prefix(received, frame, in); break;
+    default: break;
+    }
     segment->is_malformed |= !is_valid;
     return is_valid && kind == INPUT_FRAME_LINK && frame->is_kept;
 }
@@ -351,16 +398,39 @@ static bool pass_rounds(struct repl_received *r) {
     return has_rounds;
 }
 
+/* Cuts the records, which begin at `start`, at the furthest prefix that they all reach. */
+static void cut_to_prefix(const struct repl_received *r, const struct repl_received_ends *start,
+                          struct buf_span *records) {
+    struct repl_received_ends prefix, reach = *start;
+    uint64_t bytes[SHARDS_MAX] = {};
+    for (unsigned i = 0; i < start->count; i++)
+        reach.bytes[i] += records[i].text.len;
+    for (struct pack_reader in = {.rest = buf_bytes(&r->prefixes)};
+         in.rest.len != 0 && take_ends(&in, &prefix);) {
+        if (!is_beyond(&prefix, start) || is_beyond(&prefix, &reach))
+            continue;
+        for (unsigned i = 0; i < start->count; i++)
+            bytes[i] = MAX_OF(prefix.bytes[i], start->bytes[i] + bytes[i]) - start->bytes[i];
+    }
+    repl_cut_to_prefix(records, (unsigned)start->count, bytes);
+}
+
 static void copy_streams(const struct repl_received *r, const struct engine *engine, struct buf *out) {
     size_t first = out->len;
     struct buf_span records[SHARDS_MAX];
+    struct repl_received_ends start = r->ends;
     unsigned count = (unsigned)r->ends.count;
     for (unsigned i = 0; i < count; i++) {
         const struct logged_stream *stream = &r->streams[i];
-        uint64_t at = MAX_OF(r->ends.bytes[i], stream->applied_bytes) - stream->start;
-        bool has_records = stream->id == r->ends.id + i && at < stream->records.len;
+        bool is_of_link = stream->id == r->ends.id + i;
+        if (is_of_link)
+            start.bytes[i] = MAX_OF(start.bytes[i], stream->applied_bytes);
+        uint64_t at = start.bytes[i] - stream->start;
+        bool has_records = is_of_link && at < stream->records.len;
         records[i] = has_records ? buf_span_from(&stream->records, at) : buf_span_plain(BYTES_LIT(""));
     }
+    if (r->link.flags & REPL_RECEIVED_HAS_PREFIXES)
+        cut_to_prefix(r, &start, records);
     repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
     repl_stream_translate(engine, r->link.writer, out, first);

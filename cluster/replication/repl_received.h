@@ -1,10 +1,11 @@
 /* repl_received.h: the frames in which a replica's AOF keeps what it has received.
  *
- * An *input frame* is of type SEGMENT_RECEIVED; repl_received.c has the layout. There are three kinds:
+ * An *input frame* is of type SEGMENT_RECEIVED; repl_received.c has the layout. There are four kinds:
  *
  *   link      in segment 0: how far the replica has confirmed the stream, and the commands that have arrived since
  *   records   in the segment of a shard stream's host: the records that have arrived on that stream
  *   round     inside the transaction that applies some rounds: where they end in each shard stream
+ *   prefix    in segment 0: a point in the shard streams up to which they are a prefix of the primary's order
  *
  * The commands of the link have consecutive *numbers*, and each segment records the highest that its shard has run. A
  * reader combines all this into the unapplied writes of the data that recovery has loaded. */
@@ -26,6 +27,7 @@ enum { REPL_RECEIVED_ID_CHARS = 40 };
 enum repl_received_flag {
     REPL_RECEIVED_REPLACES = 1 << 0,     /* earlier link frames no longer count */
     REPL_RECEIVED_STREAM_START = 1 << 1, /* the shard streams have all writes after those of the link */
+    REPL_RECEIVED_HAS_PREFIXES = 1 << 2, /* segment 0 has prefix frames */
 };
 
 /* The fixed part of a link frame. */
@@ -63,6 +65,8 @@ void repl_received_put_records(struct buf *to, const struct repl_received_record
                                struct buf_span records);
 
 void repl_received_put_round(struct buf *to, const struct repl_received_ends *ends);
+
+void repl_received_put_prefix(struct buf *to, const struct repl_received_ends *ends);
 
 /* ---- reading ---- */
 

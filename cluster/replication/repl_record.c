@@ -4,7 +4,7 @@
  *
  *   byte 0       bits 0..2 kind, 3..4 phase, 5..7 level
  *   1, 4..7      the length of the body: its high byte, and its low 32 bits
- *   2..3         step
+ *   2..3         step; for REPL_RECORD_GROUP, 1 with is_chain
  *   8..11        sequence
  *   12..15       database; for REPL_RECORD_GROUP, the number of writers
  *
@@ -43,6 +43,7 @@ void repl_record_put_position(struct buf *to, const struct repl_position *positi
         struct header header;
         struct position_body body;
     } record = {{.tag = position->is_group ? REPL_RECORD_GROUP : REPL_RECORD_SINGLE,
+                 .step = position->is_chain,
                  .bytes_low = sizeof record.body,
                  .db = position->writers},
                 {position->number, position->time_ns}};
@@ -95,6 +96,7 @@ static bool read_position(struct repl_record *record, const struct header *heade
     record->position = (struct repl_position){.number = body.number,
                                               .time_ns = body.time_ns,
                                               .is_group = record->kind == REPL_RECORD_GROUP,
+                                              .is_chain = header->step == 1,
                                               .writers = (uint16_t)header->db};
     return record->position.is_group || header->db == 0;
 }
@@ -193,7 +195,8 @@ bool repl_summary_add_records(struct repl_summary *summary, struct buf_span reco
     const struct repl_record *record = &cursor.record;
     while (repl_cursor_next_command(&cursor)) {
         bool is_repeated = summary->commands != 0 && repl_record_is_same_request(&summary->last, record);
-        bool is_transaction = is_repeated || record->position.writers != 0;
+        bool may_be_part = record->position.writers != 0 && !record->position.is_chain;
+        bool is_transaction = is_repeated || may_be_part;
         summary->transactions += is_transaction && !(is_repeated && summary->is_last_counted);
         summary->is_last_counted = is_transaction;
         summary->last.sequence = record->sequence;
@@ -201,7 +204,7 @@ bool repl_summary_add_records(struct repl_summary *summary, struct buf_span reco
         add_db(summary, record->db);
         summary->commands++;
         summary->command_bytes += record->command.len;
-        summary->has_parts |= record->position.writers != 0;
+        summary->has_parts |= may_be_part;
         summary->has_global |= record->kind == REPL_RECORD_GLOBAL;
         summary->levels |= 1U << record->level;
     }

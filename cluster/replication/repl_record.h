@@ -34,6 +34,7 @@ struct repl_position {
     uint64_t number; /* of the multicast, or of the last one before this point */
     int64_t time_ns; /* hybrid clock; orders the requests between two multicasts */
     bool is_group;   /* in a multicast */
+    bool is_chain;   /* the writers have only chained writes (outbox.h), so no request has parts */
     uint16_t
         writers; /* shards with parts of the multicast's cross-shard writes, if this is one of them; or 0 */
 };

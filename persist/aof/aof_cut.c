@@ -1,17 +1,18 @@
 /* aof_cut.c: decides how much of each segment recovery keeps, by the three rules in aof_cut.h.
  *
- * The problem. Each shard appends to its own segment, and a power loss takes a different amount from the end of each.
- * Replaying all that is left could apply half of a transaction, or a write without an earlier one on another shard.
+ * The problem. Each shard appends to its own segment, and a power loss or a copy takes a different amount from the end
+ * of each. Replaying all that is left could apply half of a transaction, or a write without an earlier one on another
+ * shard.
  *
- * Example. M7 and M8 are epoch markers, and T5 is an MSET with a part on both shards. The power fails:
+ * Example. M7 and M8 are epoch markers, T5 is an MSET with a part on both shards, and +n is a ticket:
  *
- *   segment 0   ... M7 | SET a   T5   SET b   M8   SET c
- *   segment 1   ... M7 | SET x   (the rest had not been fsynced, and is lost)
+ *   segment 0   ... M7 | SET a +21   T5 +23   SET b +25   M8   SET c +26
+ *   segment 1   ... M7 | SET x +22   (the rest is missing, with the ticket 24)
  *
- * Under appendfsync everysec, both segments are cut after M7, the last marker that all have (rule 2). Under always, SET
- * a and SET x may have been acknowledged, and are kept. T5 lacks its second part, so segment 0 is cut before T5 (rule
- * 3). SET b goes too. No client has seen it, because a reply waits for all earlier transactions of its shard
- * (shards/request/commit/commit.c).
+ * SET b may have been sent in answer to the missing write, so rule 2 ends segment 0 with T5. T5 lacks its second part,
+ * so it goes too (rule 3). After a crash of the process, the write 24 had not ended, and rule 2 keeps all. Rule 3 then
+ * drops T5 and all that follows it. No client has seen any of that, because a reply waits for all earlier transactions
+ * of its shard (shards/request/commit/commit.c).
  *
  * Rule 3 is repeated until nothing changes: dropping a part drops all later frames of its segment, which may include
  * parts of other transactions. Each step drops only frames that no consistent cut can contain, so the result is the
@@ -20,13 +21,11 @@
  *   I1  Transaction ids are unique within a generation; recovery continues above the highest one seen.
  *   I2  Rule 3 only ever shortens a tail, so the repetition ends.
  *
- * A power loss can leave exactly the files of a process crash at an earlier instant. All whole transactions are then
- * kept, so even of an acknowledged pipeline a later write may survive without an earlier one on another shard. A copy
- * needs --fix-aof if the copier has read a part of a frame and was then overtaken by the writer. A copy that is
- * restored over the files it was taken from keeps their identity, so it can look like a power loss, and lack its last
- * 100 ms. */
+ * A copy needs --fix-aof if the copier has read a part of a frame and was then overtaken by the writer. Segments from
+ * before version 2 have no tickets. They end at the marker, or are kept whole if they are a copy. */
 #include "persist/aof/aof_cut.h"
 
+#include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 
@@ -139,6 +138,14 @@ void aof_cut_drop_torn(struct aof_cut_tail *tails, unsigned count) {
 
 /* ---- the tails ---- */
 
+static enum err cut_next_frame(struct segment_reader *r) {
+    enum err fault;
+    enum segment_read found = segment_reader_next(r, false, &fault);
+    if (found == SEGMENT_READ_FRAME)
+        return ERR_OK;
+    return found == SEGMENT_READ_FAULT ? fault : ERR_CORRUPT;
+}
+
 static void cut_add_part(struct aof_cut_tail *tail, const struct segment_reader *r) {
     if (tail->part_count == tail->part_cap) {
         tail->part_cap = tail->part_cap ? tail->part_cap * 2 : 64;
@@ -153,21 +160,25 @@ static void cut_add_part(struct aof_cut_tail *tail, const struct segment_reader 
     };
 }
 
-/* Rule 2, second half: keeps the frames after the marker while they were written under appendfsync always, or all of
- * them if `keeps_all`. The scan has already validated them. */
+/* Which of a segment's frames after the last common marker rule 2 keeps. */
+struct cut_limit {
+    uint64_t seq;      /* all up to this one */
+    bool keeps_always; /* and those of appendfsync always that follow without a break */
+};
+
+/* Rule 2, second half. The scan has already validated the frames. */
 static enum err cut_read_tail(struct segment_reader *r, const struct segment_scan *scan, uint64_t epoch,
-                              bool keeps_all, struct aof_cut_tail *tail) {
+                              struct cut_limit limit, struct aof_cut_tail *tail) {
     const struct segment_marker *marker = epoch ? segment_scan_find_marker(scan, epoch) : NULL;
     tail->end = marker ? marker->end : scan->first;
     tail->seq = marker ? marker->seq : 0;
     segment_reader_seek(r, tail->end);
     while (r->next < scan->end) {
-        enum err fault;
-        enum segment_read found = segment_reader_next(r, false, &fault);
-        if (found != SEGMENT_READ_FRAME)
-            return found == SEGMENT_READ_FAULT ? fault : ERR_CORRUPT;
-        if ((!r->frame.is_always && !keeps_all) ||
-            (r->frame.kind == SEGMENT_MARKER && r->frame.settled > epoch))
+        enum err e = cut_next_frame(r);
+        if (e != ERR_OK)
+            return e;
+        bool is_kept = r->frame.seq <= limit.seq || (r->frame.is_always && limit.keeps_always);
+        if (!is_kept || (r->frame.kind == SEGMENT_MARKER && r->frame.settled > epoch))
             return ERR_OK;
         if (r->frame.kind == SEGMENT_PART || r->frame.kind == SEGMENT_BEGIN)
             cut_add_part(tail, r);
@@ -176,6 +187,106 @@ static enum err cut_read_tail(struct segment_reader *r, const struct segment_sca
     }
     return ERR_OK;
 }
+
+/* ---- tickets ---- */
+
+/* A write to a segment. */
+struct cut_write {
+    uint64_t ticket;
+    uint64_t seq; /* of its last frame, or of the last marker that directly follows it */
+    unsigned segment;
+};
+
+struct cut_writes {
+    struct DYNARRAY(struct cut_write) list;
+    uint64_t base; /* no write after the last common marker has this ticket or a lower one */
+};
+
+/* Returns the `base` of cut_writes, or 0 if the segments have no tickets. A segment without any marker is left out. */
+static uint64_t cut_find_base(const struct segment_scan *scans, unsigned count, uint64_t epoch) {
+    uint64_t base = UINT64_MAX;
+    for (unsigned k = 0; k < count; k++) {
+        const struct segment_scan *scan = &scans[k];
+        if (scan->marker_count != 0)
+            base = MIN_OF(base, (epoch ? segment_scan_find_marker(scan, epoch) : scan->markers)->issued);
+    }
+    return base == UINT64_MAX ? 0 : base;
+}
+
+/* Adds the writes of segment k whose ticket is above the base. Some may precede the common marker. */
+static enum err cut_read_writes(struct segment_reader *r, const struct segment_scan *scan, unsigned k,
+                                struct cut_writes *writes) {
+    size_t passed = scan->marker_count;
+    while (passed != 0 && scan->markers[passed - 1].issued > writes->base)
+        passed--;
+    segment_reader_seek(r, passed != 0 ? scan->markers[passed - 1].at : scan->first);
+    for (bool is_at_end_of_write = false; r->next < scan->end;) {
+        enum err e = cut_next_frame(r);
+        if (e != ERR_OK)
+            return e;
+        if (r->frame.ticket > writes->base)
+            DYNARRAY_PUSH(&writes->list, (struct cut_write){r->frame.ticket, r->frame.seq, k});
+        else if (is_at_end_of_write && r->frame.kind == SEGMENT_MARKER)
+            writes->list.items[writes->list.count - 1].seq = r->frame.seq;
+        is_at_end_of_write =
+            r->frame.ticket > writes->base || (is_at_end_of_write && r->frame.kind == SEGMENT_MARKER);
+    }
+    return ERR_OK;
+}
+
+static int cut_compare_writes(const void *a, const void *b) {
+    const struct cut_write *x = a, *y = b;
+    return (x->ticket > y->ticket) - (x->ticket < y->ticket);
+}
+
+/* Ends each limit with the segment's last write before the first missing ticket, and returns that ticket. */
+static uint64_t cut_at_gap(struct cut_writes *writes, struct cut_limit *limits) {
+    uint64_t gap = writes->base + 1;
+    if (writes->list.count > 1)
+        qsort(writes->list.items, writes->list.count, sizeof *writes->list.items, cut_compare_writes);
+    for (size_t i = 0; i < writes->list.count && writes->list.items[i].ticket == gap; i++, gap++)
+        limits[writes->list.items[i].segment].seq = writes->list.items[i].seq;
+    return gap;
+}
+
+/* True if the tail table says for each segment where it ends. */
+static bool cut_is_given(const struct segment_scan *scans, unsigned count) {
+    for (unsigned k = 0; k < count; k++)
+        if (!scans[k].is_cut && !scans[k].is_complete)
+            return false;
+    return true;
+}
+
+/* Fills `limits`, which are zero. After a read error, *segment_out is the affected segment. */
+static enum err cut_find_limits(struct segment_reader *readers, const struct segment_scan *scans,
+                                unsigned count, uint64_t epoch, struct cut_limit *limits,
+                                unsigned *segment_out) {
+    struct cut_writes writes = {.base = cut_find_base(scans, count, epoch)};
+    bool is_given = cut_is_given(scans, count);
+    bool is_old_copy = writes.base == 0 && aof_cut_cause(scans, count) == AOF_CUT_COPY;
+    if (count == 1 || is_given || is_old_copy) {
+        for (unsigned k = 0; k < count; k++)
+            limits[k].seq = is_given && scans[k].is_cut ? scans[k].cut_seq : scans[k].seq;
+        return ERR_OK;
+    }
+    enum err e = ERR_OK;
+    uint64_t durable = 0;
+    for (unsigned k = 0; k < count && e == ERR_OK && writes.base != 0; k++) {
+        *segment_out = k;
+        e = cut_read_writes(&readers[k], &scans[k], k, &writes);
+        durable = MAX_OF(scans[k].durable_ticket, durable);
+    }
+    uint64_t gap = cut_at_gap(&writes, limits);
+    for (unsigned k = 0; k < count; k++) {
+        limits[k].keeps_always = durable < gap;
+        if (epoch == 0) /* a segment without a marker may lack lower tickets than the base */
+            limits[k].seq = 0;
+    }
+    DYNARRAY_DEINIT(&writes.list);
+    return e;
+}
+
+/* ---- the cut ---- */
 
 /* Returns true and describes it if the cut lacks something of segment k that is known to have been durable. */
 static bool cut_find_loss(const struct segment_scan *scan, const struct aof_cut_tail *tail, uint64_t settled,
@@ -237,17 +348,19 @@ enum err aof_cut(struct segment_reader *readers, const struct segment_scan *scan
     for (unsigned k = 0; k < count; k++)
         tails[k] = (struct aof_cut_tail){0};
     uint64_t epoch = aof_cut_epoch(scans, count, UINT64_MAX);
-    bool keeps_all = count == 1 || aof_cut_cause(scans, count) != AOF_CUT_POWER_LOSS;
+    struct cut_limit limits[SHARDS_MAX] = {};
     *segment_out = 0;
-    for (unsigned k = 0; k < count; k++) {
-        enum err e = cut_read_tail(&readers[k], &scans[k], epoch, keeps_all, &tails[k]);
-        if (e != ERR_OK) {
-            *segment_out = k;
-            snprintf(why, why_size, "cannot be read again at offset %" PRIu64 ": %s", readers[k].next,
-                     err_explain(e));
-            return e;
-        }
+    enum err e = cut_find_limits(readers, scans, count, epoch, limits, segment_out);
+    for (unsigned k = 0; k < count && e == ERR_OK; k++) {
+        *segment_out = k;
+        e = cut_read_tail(&readers[k], &scans[k], epoch, limits[k], &tails[k]);
     }
+    if (e != ERR_OK) {
+        snprintf(why, why_size, "cannot be read again at offset %" PRIu64 ": %s", readers[*segment_out].next,
+                 err_explain(e));
+        return e;
+    }
+    *segment_out = 0;
     aof_cut_drop_torn(tails, count);
     return cut_check_loss(scans, tails, count, segment_out, why, why_size);
 }

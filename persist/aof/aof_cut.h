@@ -1,18 +1,25 @@
 /* aof_cut.h: computes how much of each AOF segment recovery keeps: the greatest consistent cut.
  *
- * A segment is written in the order in which commands arrived at its shard, which is the serial order. Epoch markers
- * are consistent cuts of that order: all parts of a cross-shard transaction are on the same side of a marker.
- * Recovery keeps
+ * The rule: *what survives is a prefix of the serial order*. A write survives only with all that it may have followed:
+ *
+ *   the earlier writes of its shard         a segment is in the order of arrival, and is cut only at its end
+ *   the writes that a client knew of        they have lower tickets (shards/storage/persistence/ticket.h)
+ *   the earlier writes of its pipeline      if they were still on their way, it is in one transaction with the last of
+ *                                           them (shards/request/commit/commit_group.h)
+ *
+ * So recovery first finds a state in which the process could have crashed, and then drops the torn transactions. It
+ * keeps
  *   1. only the valid frames of each segment;
- *   2. everything up to the last marker common to all segments, plus the unbroken run of frames after it that were
- *      written under appendfsync always, because those were acknowledged individually. A single segment is the
- *      serial order and is kept whole. So are all segments after a process crash (tail_table.h), and in a copy of a
- *      running server's files. In every case a segment ends before a marker that declares a missing marker durable
- *      on all shards: it was written after the copy had begun;
+ *   2. all of them if nothing that was written is missing: after a process crash (tail_table.h), or with one segment.
+ *      Otherwise it keeps those up to the last epoch marker that all segments have, and the writes before the first
+ *      missing ticket. If no frame shows that this ticket was durable, it also keeps the unbroken run of frames after
+ *      them that were written under appendfsync always. In every case a segment ends before a marker that declares a
+ *      missing marker durable on all shards;
  *   3. of these, only the frames before the first part or beginning of a transaction whose parts are not all kept.
  *
- * After a crash the cut drops no durable write. In a copy of the live files it drops none that was acknowledged before
- * the copy began.
+ * After a crash the cut drops no acknowledged write, and after a power loss no durable one. In a copy of the live files
+ * it drops none that was acknowledged before the copy began, unless a write of another shard has begun before that one
+ * and has not reached its file when that is read.
  * Owner: one thread. */
 #pragma once
 

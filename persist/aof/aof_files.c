@@ -156,7 +156,7 @@ enum err aof_files_publish_base(const struct manifest_location *location, uint64
 static enum err files_write_segment(const struct manifest_location *location,
                                     const struct manifest_generation *g, unsigned shard) {
     char path[MANIFEST_PATH_MAX];
-    struct segment_header header = {g->segments[shard].id, g->number, shard, g->shard_count};
+    struct segment_header header = {g->segments[shard].id, g->number, shard, g->shard_count, SEGMENT_VERSION};
     struct buf text;
     int fd;
     manifest_segment_path(location, g, shard, path);

@@ -72,9 +72,22 @@ uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, st
     uint64_t known = frame->is_always ? frame->known : w->durable;
     frame->seq = ++w->appended - w->base_seq;
     frame->known = known > w->base_seq ? known - w->base_seq : 0;
-    if (aof_writer_has_file(w))
-        segment_put_frame(&w->fill, w->id, frame, payload);
+    if (!aof_writer_has_file(w))
+        return w->appended;
+    w->needs_ticket |= frame->kind != SEGMENT_MARKER;
+    w->is_last_always = frame->is_always;
+    w->last = segment_put_frame(&w->fill, w->id, frame, payload);
     return w->appended;
+}
+
+/* No client waits for a write that has only markers, so it takes no ticket, which others could find missing. */
+static void writer_add_ticket(struct aof_writer *w) {
+    if (!w->needs_ticket || w->ops->take_ticket == NULL)
+        return;
+    uint64_t durable = 0, ticket = w->ops->take_ticket(w, w->is_last_always, &durable);
+    if (ticket != 0)
+        segment_add_ticket(&w->fill, w->last, ticket, durable);
+    w->needs_ticket = false;
 }
 
 static void writer_poison(struct aof_writer *w, enum err e) {
@@ -107,6 +120,7 @@ static void writer_roll_back(struct aof_writer *w, enum err e) {
 /* Puts the buffered frames in flight, unless a failed write is to be repeated (I2). False: the write has failed. */
 static bool writer_begin_write(struct aof_writer *w) {
     if (w->flight.len == 0) {
+        writer_add_ticket(w);
         struct buf empty = w->flight;
         w->flight = w->fill;
         w->fill = empty;
@@ -205,7 +219,7 @@ static void writer_preallocate(struct aof_writer *w) {
 
 /* True if the next write would overlap the range that is being zeroed (I6). */
 static bool writer_must_wait_for_prealloc(const struct aof_writer *w) {
-    size_t len = w->flight.len ? w->flight.len : w->fill.len;
+    size_t len = w->flight.len ? w->flight.len : w->fill.len + SEGMENT_LINE_MAX; /* with its ticket */
     return w->is_growing && w->offset + len > w->grow.offset;
 }
 

@@ -33,6 +33,9 @@ struct aof_writer_ops {
     void (*on_fault)(struct aof_writer *writer);
     /* Reports an operation's duration, from submission to the event loop iteration that saw it complete. */
     void (*on_latency)(struct aof_writer *writer, enum io_file_kind kind, int64_t ns);
+    /* Optional. Called just before frames other than markers are written; the last is number `appended`. Returns their
+     * ticket (aof_cut.h), or 0. With `is_always`, it also sets *durable_ticket. */
+    uint64_t (*take_ticket)(struct aof_writer *writer, bool is_always, uint64_t *durable_ticket);
 };
 
 struct aof_writer {
@@ -50,14 +53,17 @@ struct aof_writer {
     bool is_poisoned;  /* an fsync or a truncation has failed, so the file is never written again */
 
     /* Private. */
-    uint64_t base_seq;      /* frames in earlier segments: number = base_seq + the frame's seq */
-    uint64_t offset;        /* end of the written frames in the file */
-    uint64_t in_flight;     /* last frame of the write in flight */
-    uint64_t syncing;       /* last frame covered by the fsync in flight */
-    struct buf fill;        /* frames not yet submitted */
-    struct buf flight;      /* frames of the write in flight, or of the one to retry */
-    uint64_t prealloc_end;  /* the file is zero-filled up to this offset */
-    struct tail_entry tail; /* this segment's entry in the tail table */
+    uint64_t base_seq;         /* frames in earlier segments: number = base_seq + the frame's seq */
+    uint64_t offset;           /* end of the written frames in the file */
+    uint64_t in_flight;        /* last frame of the write in flight */
+    uint64_t syncing;          /* last frame covered by the fsync in flight */
+    struct buf fill;           /* frames not yet submitted */
+    struct buf flight;         /* frames of the write in flight, or of the one to retry */
+    uint64_t prealloc_end;     /* the file is zero-filled up to this offset */
+    struct tail_entry tail;    /* this segment's entry in the tail table */
+    struct segment_place last; /* of the last frame in `fill` */
+    bool is_last_always;       /* that frame is of appendfsync always */
+    bool needs_ticket;         /* `fill` has other frames than markers */
     struct io_file_op write;
     struct io_file_op sync;
     struct io_file_op grow; /* preallocation */

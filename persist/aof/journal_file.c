@@ -122,7 +122,7 @@ static enum err journal_read_state(struct io_fs *fs, int fd, uint64_t id, enum j
     bool is_valid = memcmp(found, expected, JOURNAL_STATE_OFFSET) == 0 &&
                     (state == JOURNAL_ACTIVE || state == JOURNAL_DONE);
     *state_out = is_valid ? (enum journal_state)state : JOURNAL_FOREIGN;
-    if (segment_is_newer_header(bytes_of(found, sizeof found), "#BASALT-JOURNAL"))
+    if (segment_is_newer_header(bytes_of(found, sizeof found), "#BASALT-JOURNAL", 1))
         *state_out = JOURNAL_NEWER;
     return e;
 }

@@ -65,6 +65,15 @@ void manifest_deinit(struct manifest *m) {
     *m = (struct manifest){0};
 }
 
+struct manifest manifest_split(struct manifest *m, size_t count) {
+    must(count < m->count);
+    size_t bytes = (m->count - count) * sizeof *m->generations;
+    struct manifest later = {.generations = mem_alloc(bytes), .count = m->count - count};
+    memcpy(later.generations, m->generations + count, bytes);
+    m->count = count;
+    return later;
+}
+
 uint64_t manifest_closed_bytes(const struct manifest *m) {
     uint64_t bytes = m->base.bytes;
     for (size_t i = 0; i < m->count; i++)

@@ -61,6 +61,9 @@ struct manifest_location {
 struct manifest_generation *manifest_add(struct manifest *m, struct placement placement, const uint64_t *ids);
 void manifest_deinit(struct manifest *m);
 
+/* Ends `m` after `count` generations, and gives the others. */
+struct manifest manifest_split(struct manifest *m, size_t count);
+
 /* The number that the next generation will have. */
 uint64_t manifest_next_number(const struct manifest *m);
 

@@ -11,7 +11,8 @@
  *   #m SEQ BYTES KNOWN EPOCH SETTLED SUM            epoch marker
  *   #m SEQ BYTES KNOWN EPOCH SETTLED TIME SUM       epoch marker, with aof-timestamp-enabled
  *
- * Any frame but a marker may have one more field before SUM: APPLIED, which is not 0.
+ * Any frame but a marker may have one more field before SUM: APPLIED. Three optional fields with a sign follow, in this
+ * order: ^ISSUED in a marker, +TICKET, and =DURABLE after a ticket. No optional field is 0.
  * The letter is upper case when the frame was written under appendfsync always. SUM has 16 digits.
  *
  *   I1  SUM = XXH3(line up to and including the space before SUM, seed XXH3(payload, seed segment id)).
@@ -28,7 +29,7 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define SEGMENT_MAGIC "#BASALT-SEGMENT 1 "
+#define SEGMENT_MAGIC "#BASALT-SEGMENT "
 
 enum { SEGMENT_SUM_DIGITS = 16, SEGMENT_AVX2_BYTES_MIN = 4096 };
 
@@ -48,6 +49,13 @@ static char *segment_write_hex(char *to, uint64_t value) {
         *to++ = segment_digits[(value >> shift) & 15];
     *to++ = ' ';
     return to;
+}
+
+static char *segment_write_signed(char *to, char sign, uint64_t value) {
+    if (value == 0)
+        return to;
+    *to++ = sign;
+    return segment_write_hex(to, value);
 }
 
 /* Writes a hexadecimal bit mask in which bit k is shard k. */
@@ -71,21 +79,27 @@ static uint64_t segment_hash_payload(uint64_t seed, struct bytes payload) {
     return XXH3_64bits_withSeed(payload.len ? payload.ptr : "", payload.len, seed);
 }
 
-static uint64_t segment_sum(uint64_t seed, struct bytes line, struct bytes payload) {
-    return XXH3_64bits_withSeed(line.ptr, line.len, segment_hash_payload(seed, payload)); /* I1 */
+/* Writes the checksum of `line`, which ends where it goes. */
+static char *segment_write_sum(char *to, struct bytes line, uint64_t payload_hash) {
+    return segment_write_fixed(to, XXH3_64bits_withSeed(line.ptr, line.len, payload_hash)); /* I1 */
 }
 
-static void segment_end_line(struct buf *to, char *line, char *at, uint64_t seed, struct bytes payload) {
-    at = segment_write_fixed(at, segment_sum(seed, bytes_of(line, (size_t)(at - line)), payload));
+static struct segment_place segment_end_line(struct buf *to, char *line, char *at, uint64_t seed,
+                                             struct bytes payload) {
+    size_t len = (size_t)(at - line);
+    struct segment_place place = {to->len, to->len + len, segment_hash_payload(seed, payload)};
+    at = segment_write_sum(at, bytes_of(line, len), place.payload_hash);
     *at++ = '\r';
     *at++ = '\n';
     buf_commit(to, (size_t)(at - line));
+    return place;
 }
 
 void segment_put_header(struct buf *to, const struct segment_header *header) {
     char *line = buf_room(to, SEGMENT_HEADER_MAX);
     char *at = line + sizeof SEGMENT_MAGIC - 1;
     memcpy(line, SEGMENT_MAGIC, sizeof SEGMENT_MAGIC - 1);
+    at = segment_write_hex(at, SEGMENT_VERSION);
     at = segment_write_hex(at, header->id);
     at = segment_write_hex(at, header->generation);
     at = segment_write_hex(at, header->shard);
@@ -93,8 +107,8 @@ void segment_put_header(struct buf *to, const struct segment_header *header) {
     segment_end_line(to, line, at, header->id, BYTES_NONE);
 }
 
-void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
-                      struct bytes payload) {
+struct segment_place segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
+                                      struct bytes payload) {
     static const char letters[] = {[SEGMENT_EFFECTS] = 'e',
                                    [SEGMENT_PART] = 't',
                                    [SEGMENT_MARKER] = 'm',
@@ -121,18 +135,34 @@ void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_
         at = segment_write_hex(at, frame->settled);
         if (frame->time_ms)
             at = segment_write_hex(at, frame->time_ms);
+        at = segment_write_signed(at, '^', frame->issued);
         break;
     }
     if (frame->applied != 0)
         at = segment_write_hex(at, frame->applied);
-    segment_end_line(to, line, at, segment_id, payload);
+    return segment_end_line(to, line, at, segment_id, payload);
 }
 
-void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
-                       struct bytes payload) {
+struct segment_place segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
+                                       struct bytes payload) {
     (void)buf_room(to, SEGMENT_LINE_MAX + payload.len);
-    segment_put_line(to, segment_id, frame, payload);
+    struct segment_place place = segment_put_line(to, segment_id, frame, payload);
     buf_put_bytes(to, payload);
+    return place;
+}
+
+void segment_add_ticket(struct buf *frames, struct segment_place last, uint64_t ticket,
+                        uint64_t durable_ticket) {
+    char fields[SEGMENT_LINE_MAX];
+    char *end = segment_write_signed(segment_write_signed(fields, '+', ticket), '=', durable_ticket);
+    size_t added = (size_t)(end - fields);
+    (void)buf_room(frames, added);
+    char *at = frames->ptr + last.sum_at;
+    memmove(at + added, at, frames->len - last.sum_at);
+    memcpy(at, fields, added);
+    buf_commit(frames, added);
+    struct bytes line = bytes_of(frames->ptr + last.line_at, last.sum_at + added - last.line_at);
+    (void)segment_write_sum(at + added, line, last.payload_hash);
 }
 
 /* ---- reading ---- */
@@ -156,6 +186,20 @@ static bool segment_read_hex(struct segment_cursor *c, uint64_t *value_out) {
         value = value << 4 | (uint64_t)segment_digit(*c->at);
     *value_out = value;
     return digits > 0 && digits <= 16 && c->at < c->end && *c->at++ == ' ';
+}
+
+/* Reads an optional field, if the next one begins with a digit. */
+static bool segment_read_optional(struct segment_cursor *c, uint64_t *value_out) {
+    return c->at == c->end || segment_digit(*c->at) < 0 ||
+           (segment_read_hex(c, value_out) && *value_out != 0);
+}
+
+/* Reads an optional field, if the next one begins with `sign`. */
+static bool segment_read_signed(struct segment_cursor *c, char sign, uint64_t *value_out) {
+    if (c->at == c->end || *c->at != sign)
+        return true;
+    c->at++;
+    return segment_read_hex(c, value_out) && *value_out != 0;
 }
 
 static bool segment_read_set(struct segment_cursor *c, struct shard_set *set_out) {
@@ -189,10 +233,10 @@ static enum segment_parse_result segment_open_line(struct bytes data, size_t lin
     return SEGMENT_LINE;
 }
 
-bool segment_is_newer_header(struct bytes head, const char *kind) {
+bool segment_is_newer_header(struct bytes head, const char *kind, unsigned known) {
     uint64_t version;
     return bytes_equal(bytes_take_field(&head, ' '), bytes_cstr(kind)) && head.ptr != NULL &&
-           num_parse_uint(bytes_take_field(&head, ' '), &version) && version > 1;
+           num_parse_uint(bytes_take_field(&head, ' '), &version) && version > known;
 }
 
 bool segment_parse_header(struct bytes data, struct segment_header *header_out, size_t *line_bytes_out) {
@@ -206,8 +250,11 @@ bool segment_parse_header(struct bytes data, struct segment_header *header_out, 
     if ((size_t)(c.end - c.at) < magic || memcmp(c.at, SEGMENT_MAGIC, magic) != 0)
         return false;
     c.at += magic;
-    uint64_t shard, shard_count;
+    uint64_t version, shard, shard_count;
     struct segment_header h = {0};
+    if (!segment_read_hex(&c, &version) || version == 0 || version > SEGMENT_VERSION)
+        return false;
+    h.version = (unsigned)version;
     if (!segment_read_hex(&c, &h.id) || !segment_read_hex(&c, &h.generation) ||
         !segment_read_hex(&c, &shard) || !segment_read_hex(&c, &shard_count) || c.at != c.end ||
         shard_count > SHARDS_MAX || shard >= shard_count)
@@ -255,9 +302,11 @@ enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_
         ok = segment_read_hex(&c, &f.txn_id) && segment_read_set(&c, &f.participants);
     if (f.kind == SEGMENT_MARKER)
         ok = segment_read_hex(&c, &f.epoch) && segment_read_hex(&c, &f.settled) && f.payload_bytes == 0 &&
-             (c.at == c.end || (segment_read_hex(&c, &f.time_ms) && f.time_ms != 0));
-    else if (ok && c.at != c.end)
-        ok = segment_read_hex(&c, &f.applied) && f.applied != 0;
+             segment_read_optional(&c, &f.time_ms) && segment_read_signed(&c, '^', &f.issued);
+    else
+        ok = ok && segment_read_optional(&c, &f.applied);
+    ok = ok && segment_read_signed(&c, '+', &f.ticket) &&
+         (f.ticket == 0 || segment_read_signed(&c, '=', &f.durable_ticket));
     if (!ok || c.at != c.end || (f.kind == SEGMENT_BEGIN && f.payload_bytes != 0))
         return SEGMENT_BAD;
     *frame_out = f;
@@ -268,6 +317,6 @@ bool segment_verify(uint64_t segment_id, struct bytes line, struct bytes payload
     dcheck(line.len >= SEGMENT_SUM_DIGITS + 2);
     size_t covered = line.len - 2 - SEGMENT_SUM_DIGITS;
     char sum[SEGMENT_SUM_DIGITS];
-    segment_write_fixed(sum, segment_sum(segment_id, bytes_of(line.ptr, covered), payload));
+    segment_write_sum(sum, bytes_of(line.ptr, covered), segment_hash_payload(segment_id, payload));
     return memcmp(sum, line.ptr + covered, sizeof sum) == 0;
 }

@@ -9,6 +9,7 @@
  *   seq    a frame's number in its segment: 1, 2, 3 ... without gaps, also across restarts
  *   known  a seq that was known to be durable when the frame was created
  *   epoch  the number of an epoch marker; the markers of one epoch form a consistent cut of all segments
+ *   ticket the number of a write among those to all segments (aof_cut.h)
  *
  * Pure functions; any thread. */
 #pragma once
@@ -17,6 +18,7 @@
 #include "core/base/shard_set.h"
 
 enum {
+    SEGMENT_VERSION = 2,      /* version 1 has no tickets */
     SEGMENT_HEADER_MAX = 160, /* maximum length of the header line */
     SEGMENT_LINE_MAX = 256,   /* maximum length of an annotation line */
 };
@@ -26,6 +28,7 @@ struct segment_header {
     uint64_t generation; /* number in the manifest */
     unsigned shard;
     unsigned shard_count;
+    unsigned version; /* as parsed; a header is always written with SEGMENT_VERSION */
 };
 
 enum segment_kind {
@@ -49,25 +52,40 @@ struct segment_frame {
     uint64_t epoch;   /* SEGMENT_MARKER */
     uint64_t settled; /* SEGMENT_MARKER: an epoch that was durable on all shards */
     uint64_t time_ms; /* SEGMENT_MARKER: Unix time; 0: not recorded */
+    uint64_t
+        issued; /* SEGMENT_MARKER: earlier frames have no higher ticket, and later ones no other; 0: unknown */
+    /* From segment_add_ticket; 0: none. */
+    uint64_t ticket;         /* of the write that ends with this frame */
+    uint64_t durable_ticket; /* all writes up to this ticket were durable */
+};
+
+/* Where a frame's checksum is in a buffer, and what is needed to compute it again. */
+struct segment_place {
+    size_t line_at, sum_at;
+    uint64_t payload_hash;
 };
 
 /* Appends the header line. */
 void segment_put_header(struct buf *to, const struct segment_header *header);
 
-/* True if `head`, the start of a file, is `kind` and a version above 1. The headers of segments and of the commit
- * journal begin that way in every version. */
-bool segment_is_newer_header(struct bytes head, const char *kind);
+/* True if `head`, the start of a file, is `kind` and a version above `known`. The headers of segments and of the
+ * commit journal begin that way in every version. */
+bool segment_is_newer_header(struct bytes head, const char *kind, unsigned known);
 
 /* Parses the header line at the start of `data`. Returns false if it is missing or its checksum is wrong. */
 bool segment_parse_header(struct bytes data, struct segment_header *header_out, size_t *line_bytes_out);
 
 /* Appends a frame; frame->payload_bytes is taken from `payload`. Copies. */
-void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
-                       struct bytes payload);
+struct segment_place segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
+                                       struct bytes payload);
+
+/* Adds a ticket, and `durable_ticket` unless that is 0, to the last frame of `frames`, which has none yet. */
+void segment_add_ticket(struct buf *frames, struct segment_place last, uint64_t ticket,
+                        uint64_t durable_ticket);
 
 /* Like segment_put_frame, but appends only the annotation line. The caller must write `payload` directly after it. */
-void segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
-                      struct bytes payload);
+struct segment_place segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
+                                      struct bytes payload);
 
 enum segment_parse_result {
     SEGMENT_LINE, /* well-formed; segment_verify checks the checksum */

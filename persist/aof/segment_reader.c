@@ -82,7 +82,7 @@ enum err segment_reader_open(struct segment_reader *r, struct io_fs *fs, const c
     if (e == ERR_OK)
         e = reader_view(r, 0, SEGMENT_HEADER_MAX, &head);
     if (e == ERR_OK && !segment_parse_header(head, &r->header, &line_bytes))
-        e = segment_is_newer_header(head, "#BASALT-SEGMENT") ? ERR_UNSUPPORTED : ERR_CORRUPT;
+        e = segment_is_newer_header(head, "#BASALT-SEGMENT", SEGMENT_VERSION) ? ERR_UNSUPPORTED : ERR_CORRUPT;
     if (e != ERR_OK) {
         segment_reader_close(r);
         return e;

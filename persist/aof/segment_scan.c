@@ -26,8 +26,8 @@ static bool scan_add_marker(struct segment_scan *s, const struct segment_reader 
         s->marker_cap = s->marker_cap ? s->marker_cap * 2 : 64;
         s->markers = mem_realloc(s->markers, s->marker_cap * sizeof *s->markers);
     }
-    s->markers[s->marker_count++] =
-        (struct segment_marker){r->frame.epoch, r->next, r->frame.seq, r->frame.time_ms};
+    s->markers[s->marker_count++] = (struct segment_marker){r->frame.epoch,   r->next, r->frame.seq,
+                                                            r->frame.time_ms, r->at,   r->frame.issued};
     s->settled = MAX_OF(s->settled, r->frame.settled);
     return true;
 }
@@ -38,6 +38,8 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
     if (f->seq != s->seq + 1 || f->known >= f->seq) /* I1 */
         return false;
     s->has_always |= f->is_always;
+    s->ticket = MAX_OF(s->ticket, MAX_OF(f->ticket, f->issued));
+    s->durable_ticket = MAX_OF(s->durable_ticket, f->durable_ticket);
     s->has_replica_frames |= f->kind == SEGMENT_RECEIVED || f->applied != 0;
     if (f->is_always)
         s->acknowledged = MAX_OF(s->acknowledged, f->known);

@@ -12,6 +12,8 @@ struct segment_marker {
     uint64_t end;     /* end offset of the marker */
     uint64_t seq;     /* the marker's frame number */
     uint64_t time_ms; /* Unix time; 0: not recorded */
+    uint64_t at;      /* offset of the marker */
+    uint64_t issued;  /* as in segment_frame */
 };
 
 /* What follows the last valid frame. */
@@ -23,14 +25,16 @@ enum segment_rest {
 };
 
 struct segment_scan {
-    uint64_t size;         /* file size without trailing zeros */
-    uint64_t first;        /* offset of the first frame */
-    uint64_t end;          /* end offset of the last valid frame */
-    uint64_t seq;          /* of the last valid frame; 0: there is none */
-    uint64_t acknowledged; /* highest `known` in a frame written under appendfsync always */
-    uint64_t settled;      /* highest epoch known to be durable on all shards */
-    uint64_t txn_count;    /* highest transaction number without its shard part (TXN_ID_SHARD_BITS) */
-    bool has_always;       /* some frame was written under appendfsync always, so space may be preallocated */
+    uint64_t size;           /* file size without trailing zeros */
+    uint64_t first;          /* offset of the first frame */
+    uint64_t end;            /* end offset of the last valid frame */
+    uint64_t seq;            /* of the last valid frame; 0: there is none */
+    uint64_t acknowledged;   /* highest `known` in a frame written under appendfsync always */
+    uint64_t settled;        /* highest epoch known to be durable on all shards */
+    uint64_t txn_count;      /* highest transaction number without its shard part (TXN_ID_SHARD_BITS) */
+    uint64_t ticket;         /* highest that a frame has, or that a marker names as issued */
+    uint64_t durable_ticket; /* highest that a frame names as durable */
+    bool has_always; /* some frame was written under appendfsync always, so space may be preallocated */
     enum segment_rest rest;
     bool has_replica_frames; /* some frame is SEGMENT_RECEIVED, or has the field `applied` */
     /* If the first invalid frame begins like a part of a transaction of all shards, the ID of that transaction;
@@ -38,6 +42,9 @@ struct segment_scan {
     uint64_t garbled_txn_id;
     bool is_complete; /* the segment ends where the tail table says; set by tail_table_check */
     bool is_copy;     /* the tail table is a copy of the one that the server wrote; set by tail_table_check */
+    /* A start or a repair has decided to keep the frames up to `cut_seq`; set by tail_table_check. */
+    bool is_cut;
+    uint64_t cut_seq;
     struct segment_marker *markers;
     size_t marker_count;
     size_t marker_cap;

@@ -17,6 +17,7 @@
  * records the identity of the table's file, which a power loss preserves and a copy does not. */
 #include "persist/aof/tail_table.h"
 
+#include "core/base/mem.h"
 #include "core/io/io_fs.h"
 
 #include <endian.h>
@@ -34,7 +35,7 @@ struct tail_record {
     /* Only in the first entry: a block that the commit journal with this ID has made durable. */
     uint64_t journal_id, journal_block;
     uint64_t inode;
-    uint64_t unused;
+    uint64_t cut; /* 1 + the last frame that a start has decided to keep; 0: none */
 };
 
 static constexpr uint64_t TAIL_MARKED_COPY = UINT64_MAX;
@@ -113,6 +114,8 @@ enum err tail_table_check(const struct manifest_location *location, const struct
         scans[k].is_complete =
             le64toh(record.finished) <= scans[k].seq && scans[k].seq <= le64toh(record.started); /* I1 */
         scans[k].is_copy = is_copied(&record, identity);
+        scans[k].cut_seq = le64toh(record.cut) - 1;
+        scans[k].is_cut = record.cut != 0 && scans[k].cut_seq <= scans[k].seq;
     }
     io_fs_close(location->fs, fd);
     return e;
@@ -150,12 +153,26 @@ static enum err store_offline(const struct manifest_location *location, const st
     return e;
 }
 
-enum err tail_table_allow_truncation(const struct manifest_location *location,
-                                     const struct manifest_generation *g, unsigned shard, uint64_t seq) {
-    seq = htole64(seq);
-    return store_offline(location, g, 0,
-                         shard * sizeof(struct tail_record) + offsetof(struct tail_record, finished),
-                         bytes_of(&seq, sizeof seq));
+enum err tail_table_store_cut(const struct manifest_location *location, const struct manifest_generation *g,
+                              const uint64_t *seqs) {
+    int fd;
+    enum err e = open_table(location, g, O_RDONLY | O_NOFOLLOW, &fd);
+    if (e != ERR_OK)
+        return e == ERR_NOTFOUND ? ERR_OK : e;
+    size_t bytes = g->shard_count * sizeof(struct tail_record), got;
+    struct tail_record *records = mem_zalloc(bytes);
+    e = io_fs_read(location->fs, fd, records, bytes, 0, &got);
+    io_fs_close(location->fs, fd);
+    for (unsigned k = 0; k < g->shard_count; k++) {
+        if (le64toh(records[k].segment_id) != g->segments[k].id)
+            records[k] =
+                (struct tail_record){.segment_id = htole64(g->segments[k].id), .finished = UINT64_MAX};
+        records[k].cut = htole64(seqs[k] + 1);
+    }
+    if (e == ERR_OK)
+        e = store_offline(location, g, 0, 0, bytes_of(records, bytes));
+    mem_free(records);
+    return e;
 }
 
 enum err tail_table_mark_copy(const struct manifest_location *location, const struct manifest_generation *g) {

@@ -33,8 +33,8 @@ void tail_entry_close(struct tail_entry *entry);
 enum err tail_entry_begin_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_USE;
 enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_USE;
 
-/* Sets is_complete and is_copy in the scans of all segments of `g`. A missing table or entry sets neither. Fails only
- * if the table exists and cannot be read. */
+/* Sets is_complete, is_copy and is_cut in the scans of all segments of `g`. A missing table or entry sets none.
+ * Fails only if the table exists and cannot be read. */
 enum err tail_table_check(const struct manifest_location *location, const struct manifest_generation *g,
                           struct segment_scan *scans) ATTR_MUST_USE;
 
@@ -53,11 +53,10 @@ enum err tail_table_read_journal(const struct manifest_location *location,
                                  const struct manifest_generation *g,
                                  struct tail_table_journal *journal_out) ATTR_MUST_USE;
 
-/* Call before recovery truncates a complete segment to frame `seq`: it then counts as complete at either length, in
- * case recovery is interrupted. */
-enum err tail_table_allow_truncation(const struct manifest_location *location,
-                                     const struct manifest_generation *g, unsigned shard,
-                                     uint64_t seq) ATTR_MUST_USE;
+/* Call before truncating any segment. Records durably that segment k ends with frame seqs[k], until it is opened for
+ * writing. A truncation removes tickets, so a start that follows an interrupted one could not find the same cut. */
+enum err tail_table_store_cut(const struct manifest_location *location, const struct manifest_generation *g,
+                              const uint64_t *seqs) ATTR_MUST_USE;
 
 /* Call before truncating segments that are a copy of live files. They then count as a copy until they are opened for
  * writing, even if the truncation removes the frames that showed it. */

@@ -9,8 +9,9 @@
  *   segment 0   ... M7 | SET a   (damage)   M8   SET c
  *   segment 1   ... M7 | SET x   SET y      M8   SET z
  *
- * --fix-aof cuts both segments after M7, and keeps each original as NAME.damaged. --cut-aof ends at the last common
- * marker before which every write is known to be old enough, and keeps the originals as NAME.whole.
+ * --fix-aof cuts both segments before the first write that follows the damaged one, and keeps each original as
+ * NAME.damaged. --cut-aof ends at the last common marker before which every write is known to be old enough, and keeps
+ * the originals as NAME.whole.
  *   I1  No segment is modified in place. The prefix to keep is copied to a new file (core/io/atomic_file.h), and the
  *       original is kept under an unused name. But the original first gets the frames that only the commit journal has.
  *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut.
@@ -306,8 +307,11 @@ static bool fix_cut(struct fix *fix, bool *is_damaged) {
     for (unsigned k = 0; k < count; k++) {
         struct segment_scan *scan = &fix->scans[k];
         *is_damaged |= scan->end < scan->size;
-        scan->is_copy |= keeps_all;
-        scan->rest = keeps_all ? SEGMENT_REST_UNWRITTEN : scan->rest;
+        if (!keeps_all)
+            continue;
+        scan->is_copy = scan->is_cut = true;
+        scan->cut_seq = scan->seq;
+        scan->rest = SEGMENT_REST_UNWRITTEN;
     }
     enum err e = aof_cut(fix->readers, fix->scans, count, fix->tails, &bad, why, sizeof why);
     *is_damaged |= e != ERR_OK;
@@ -320,8 +324,12 @@ static bool fix_cut(struct fix *fix, bool *is_damaged) {
 /* Makes the next start keep what this cut has kept after the last common marker. */
 static bool fix_keep_tails(const struct fix *fix) {
     const struct manifest_generation *g = fix_generation(fix);
-    bool keeps_all = aof_cut_cause(fix->scans, g->shard_count) != AOF_CUT_POWER_LOSS;
-    enum err e = keeps_all ? tail_table_mark_copy(fix->location, g) : ERR_OK;
+    uint64_t seqs[SHARDS_MAX];
+    for (unsigned k = 0; k < g->shard_count; k++)
+        seqs[k] = fix->tails[k].seq;
+    enum err e = tail_table_store_cut(fix->location, g, seqs);
+    if (e == ERR_OK && aof_cut_cause(fix->scans, g->shard_count) != AOF_CUT_POWER_LOSS)
+        e = tail_table_mark_copy(fix->location, g);
     if (e != ERR_OK)
         printf("The tail table could not be written: %s\n", err_explain(e));
     return e == ERR_OK;

@@ -82,6 +82,9 @@ struct batch {
     unsigned to;            /* the shard that runs the items */
     uint32_t count;         /* items in use */
     bool is_multicast;      /* the batch is one part of a multicast (delivery.h) */
+    bool has_parts : 1;     /* it has a part of a command; of a split one, only the first batch says so */
+    bool has_chain : 1;     /* a write of the multicast is chained to one of this shard (outbox.h) */
+    bool is_only_chain : 1; /* the multicast has writers, but no parts; set with the commit group */
     bool is_prefetched;     /* the batch was prefetched together with an earlier message (batch_prefetch.h) */
     bool has_large_replies; /* some replies count in shard_conn.undelivered, and may reference blobs */
     struct buf replies;     /* the RESP replies, one after the other */

@@ -85,6 +85,7 @@ enum injected {
     INJECTED_FOREIGN_SNAPSHOT_LOST, /* 76: a save overwrites the snapshot that came with a new directory */
     INJECTED_SKIP_UNCONFIRMED,      /* 77: a sparse round skips a shard that has got a write meanwhile */
     INJECTED_REPLY_BEFORE_MERGE,    /* 78: a reply does not wait until its write is in the standard stream */
+    INJECTED_NO_CHAIN,              /* 79: a write can survive without the earlier ones of its pipeline */
 };
 
 /* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */

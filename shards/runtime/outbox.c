@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/delivery.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/visit.h"
@@ -49,7 +50,7 @@ ATTR_HOT_INLINE struct batch *outbox_begin_batch(struct shard *shard, unsigned t
         batch = batch_new(shard->index);
     }
     batch->to = to;
-    batch->is_multicast = false;
+    batch->is_multicast = batch->has_parts = batch->has_chain = batch->is_only_chain = false;
     batch->message.run = outbox->run_batch;
     batch->message.run_while_busy = outbox->run_batch_while_busy;
     shard_set_add(&outbox->filled, to);
@@ -70,8 +71,53 @@ static inline uint32_t outbox_next_sequence(struct outbox *outbox, unsigned part
 
 static void outbox_note_part(struct outbox *outbox, unsigned to, bool may_write) {
     outbox_order(outbox, to);
+    outbox->to[to]->has_parts = true;
     if (may_write)
         shard_set_add(&outbox->writing, to);
+}
+
+static void outbox_do_nothing([[maybe_unused]] struct shard *shard,
+                              [[maybe_unused]] struct callback *callback) {
+}
+
+/* Makes shard `to` one of the multicast's writers. */
+static void outbox_add_writer(struct outbox *outbox, unsigned to) {
+    outbox_order(outbox, to);
+    shard_set_add(&outbox->writing, to);
+}
+
+bool outbox_chain(struct shard *shard, struct conn *conn, uint64_t position, unsigned to) {
+    static struct callback nothing = {outbox_do_nothing};
+    struct outbox *outbox = &shard->outbox;
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    unsigned last = route->last_writer;
+    bool is_answered =
+        reply_order_is_idle(&conn->order) || conn->order.head >= route->until[ROUTE_MAY_BE_LOST];
+    route->last_writer = (uint16_t)to;
+    route->until[ROUTE_MAY_BE_LOST] = position + 1;
+    if (is_answered || last == to || INJECTED(NO_CHAIN))
+        return false;
+    if (outbox->to[last] == NULL) /* a batch is never empty */
+        *batch_add_item(outbox_get_batch(shard, last)) =
+            (struct batch_item){.kind = BATCH_CALLBACK, .callback = &nothing};
+    outbox_add_writer(outbox, last);
+    outbox_add_writer(outbox, to);
+    outbox->to[last]->has_chain = true;
+    return true;
+}
+
+/* The parts are kept or dropped together in any case, so the first that writes stands for all. */
+void outbox_chain_txn(struct shard *shard, const struct request *request, unsigned to) {
+    struct conn *conn = request->to.conn;
+    if (!shard->has_lsns || !request_may_write(request) || conn == NULL ||
+        (request->flags & REQUEST_IS_STREAMED))
+        return;
+    const struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    const struct batch *last = route->until[ROUTE_MAY_BE_LOST] == request->to.position + 1
+                                   ? shard->outbox.to[route->last_writer]
+                                   : NULL;
+    if (last == NULL || last->items[last->count - 1].to.sequence != shard->outbox.sequence)
+        (void)outbox_chain(shard, conn, request->to.position, to);
 }
 
 /* Notes what the batch's last request may cost. The owner of a slow one is woken, because a visit would occupy this
@@ -97,6 +143,7 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request) {
     outbox_add(shard, to, request);
     outbox_note_part(&shard->outbox, to, request_may_write(request));
+    outbox_chain_txn(shard, request, to);
 }
 
 void outbox_add_later_part(struct shard *shard, unsigned to, const struct request *request) {
@@ -147,8 +194,10 @@ void outbox_add_split(struct shard *shard, const struct request *whole, struct o
     shard_set_add_all(&shard->outbox.ordered, &split->owners);
     if (request_may_write(whole))
         shard_set_add_all(&shard->outbox.writing, &split->owners);
+    batches[split->parts[0].owner]->has_parts = true;
     if (whole->flags & REQUEST_IS_TIMED)
         turn_note_split(shard, whole, split);
+    outbox_chain_txn(shard, whole, split->parts[0].owner);
 }
 
 void outbox_add_callback(struct shard *shard, unsigned to, struct callback *callback, unsigned part,

@@ -8,6 +8,12 @@
  * other batches one by one, and then all ordered ones as one multicast (delivery.h). outbox_notify then visits or wakes
  * the destinations that are asleep.
  *
+ * A write must not survive a crash or a failover without the earlier writes of its connection. Those that have been
+ * answered are safe. If the last one has not, and went to another shard, the two are *chained*: that shard joins the
+ * multicast as a writer, if need be with nothing to do, and the batches of all writers are kept or dropped together. A
+ * shard's log loses only its end, so whoever keeps that batch also keeps the earlier write, and by induction all
+ * before it.
+ *
  * Only the shard's own thread routes; a visitor (baton.h) never does. */
 #pragma once
 
@@ -16,6 +22,7 @@
 #include "shards/runtime/message.h"
 
 struct batch;
+struct conn;
 struct request;
 
 struct outbox {
@@ -73,6 +80,14 @@ void outbox_add_split(struct shard *shard, const struct request *whole, struct o
  * to the AOF. Only on the shard's own thread. */
 void outbox_add_callback(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
                          uint16_t flags);
+
+/* Call it, while shard->has_lsns, for the write at `position` of `conn` that goes to shard `to`. Returns true if the
+ * write is chained, and must therefore go into the batch even if it is local. */
+bool outbox_chain(struct shard *shard, struct conn *conn, uint64_t position, unsigned to);
+
+/* Chains a transaction, if it needs that, after a callback for shard `to` has been added. The functions that add parts
+ * call it themselves. */
+void outbox_chain_txn(struct shard *shard, const struct request *request, unsigned to);
 
 /* Marks the batch for shard `to` as part of an ordered multicast. */
 static inline void outbox_order(struct outbox *outbox, unsigned to) {

@@ -21,6 +21,7 @@ enum route_hazard {
     ROUTE_EMITS_EVENTS, /* keyspace events; recorded only if there are subscribers */
     ROUTE_LOGS_DENIALS, /* entries of ACL LOG, as a script can add */
     ROUTE_READS_CLOCK,
+    ROUTE_MAY_BE_LOST, /* a write that a crash can undo; later ones do not wait, but are chained (outbox.h) */
     ROUTE_HAZARD_COUNT,
 };
 
@@ -29,6 +30,7 @@ enum route_hazard {
 struct shard_conn_route {
     uint64_t iteration;    /* the last event loop iteration in which its commands had to go into batches */
     int destination;       /* the shard that the commands of `iteration` went to */
+    uint16_t last_writer;  /* a shard that the last write went to */
     bool has_had_audience; /* one of its commands has had to wait for the intake (audience.h) */
     /* If this equals conn->wait_position, it is enough that the last command before that position has run. Its reply
      * may still be held until its effects are committed. */

@@ -119,7 +119,8 @@ static void prepare_crash(struct driver *driver, const struct workload_options *
 static void check_recovery(struct driver *driver, const struct workload_options *options) {
     struct traffic_round *round = driver->round;
     int64_t safe_ns = crash_end(options, &driver->wires[0]);
-    struct traffic_crash crash = {.may_lose = safe_ns != INT64_MAX, .keeps_prefix = safe_ns != INT64_MAX};
+    struct traffic_crash crash = {.may_lose = safe_ns != INT64_MAX,
+                                  .keeps_prefix = !round->options.has_disk_faults};
     size_t sample = driver->sample_count - 1; /* crash_begin has made the first one durable */
     while (sample > 0 && driver->samples[sample].time_ns >= safe_ns)
         sample--;

@@ -5,9 +5,7 @@
  *   registers  Keys written by one cross-shard MSET are equal. With appendfsync always, no acknowledged MSET is
  *              lost.
  *   counter    With always, no increment that was acknowledged or read is lost.
- *   causal     A pipeline sets a, then b. With everysec, b is not ahead of a, unless the pipeline was
- *              unacknowledged and the segments were complete, as after a process crash.
- *              A power cut can leave the complete segments of an earlier instant, when one pipeline was under way.
+ *   causal     A pipeline sets a, then b. b is never ahead of a.
  *   ring       A token moved by RENAME is never duplicated, and with always never lost.
  *
  * Other clients make random writes with TTLs, and some runs keep changing appendfsync. If the server was idle for
@@ -31,7 +29,6 @@
 #include "shards/server/lifecycle/shard_lifecycle.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/recovery/recovery.h"
-#include "shards/storage/recovery/recovery_internal.h"
 #include "test/sim/harness/seeds.h"
 #include "test/sim/io/io_sim_server.h"
 
@@ -73,7 +70,6 @@ struct power_model {
     int64_t register_sent, register_answered;
     int64_t count_sent, count_answered; /* acknowledged by INCR or observed by a read */
     int64_t causal_sent, causal_answered;
-    int64_t causal_loose; /* the last pipeline of which either command may have survived alone */
     bool has_token;
     bool has_digits;
 };
@@ -83,9 +79,7 @@ struct power_run {
     struct rng rng;
     struct io_sim *sim;
     bool is_always;
-    bool is_mixed;      /* appendfsync keeps changing: check only the common guarantees */
-    bool was_complete;  /* the last recovery found all that had been written */
-    bool had_power_cut; /* in the last crash */
+    bool is_mixed; /* appendfsync keeps changing: check only the common guarantees */
     struct config *config;
     struct server *server;
     struct listener *listener;
@@ -133,7 +127,6 @@ static bool power_start(struct power_run *run, unsigned shards) {
     }
     struct recovery *recovery = recovery_new(run->server);
     bool ok = recovery_run_single_thread(recovery);
-    run->was_complete = recovery->cause == AOF_CUT_CRASH;
     recovery_free(recovery);
     if (!ok) {
         power_fail(run, "the AOF could not be loaded", 0, 0);
@@ -169,7 +162,6 @@ static void power_step_shard(struct power_run *run, const struct io *io) {
 }
 
 static void power_crash(struct power_run *run, bool is_power_cut) {
-    run->had_power_cut = is_power_cut;
     if (is_power_cut)
         io_sim_power_cut(run->sim, 0);
     io_sim_unlock_files(run->sim, 0);
@@ -383,9 +375,7 @@ static void power_check(struct power_run *run) {
     snprintf(a, sizeof a, "c%s", run->keys[0]);
     snprintf(b, sizeof b, "c%s", run->keys[1]);
     int64_t cause = power_value(run, a), effect = power_value(run, b);
-    if (run->was_complete && (effect > f->causal_answered || (run->had_power_cut && effect == cause + 1)))
-        f->causal_loose = effect;
-    if (!run->is_always && !run->is_mixed && cause < effect && effect > f->causal_loose)
+    if (cause < effect)
         power_fail(run, "an effect without its cause", cause, effect);
     if (run->is_always && (cause < f->causal_answered || effect < f->causal_answered))
         power_fail(run, "causes", cause, f->causal_answered);

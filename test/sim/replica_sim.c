@@ -132,9 +132,7 @@ static void set_up(struct run *run, bool has_aof) {
                offset_of(&h->replica) >= offset && (!run->other.is_up || offset_of(&run->other) >= offset));
     if (has_aof)
         ask(run, &h->node, "WAITAOF 0 1 0", NULL);
-    /* Commands without keys are applied as a pipeline, of which an AOF need not keep a prefix. */
-    struct ledger_options options = {.has_keyless = !has_aof && one_in(run, 3),
-                                     .has_other = run->other.is_up};
+    struct ledger_options options = {.has_keyless = one_in(run, 3), .has_other = run->other.is_up};
     options.has_flushall = options.has_keyless && one_in(run, 2);
     run->ledger = workload_ledger_add(h, &options);
 }
@@ -202,11 +200,8 @@ static void crash_replica(struct run *run) {
     if (!harness_restart(h, &options))
         return;
     bool may_lose = is_power_cut && options.appendfsync != APPENDFSYNC_ALWAYS;
-    /* Only the recovery of a node with cold values runs the event loops, and so applies the unapplied writes. */
-    if (h->node.has_cold_values)
-        workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_ANY_WHOLE : LEDGER_WHOLE);
-    else
-        workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_PREFIX : LEDGER_SEEN_PREFIX);
+    /* The recovery of a node with cold values runs the event loops, and so also applies the unapplied writes. */
+    workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_PREFIX : LEDGER_SEEN_PREFIX);
 }
 
 /* ---- the primary fails ---- */

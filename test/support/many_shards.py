@@ -73,6 +73,12 @@ FIXED_COUNTS = {
         "test_db_limits.py::test_a_deletion_makes_room_at_once_in_a_full_database_without_a_limit",
     ),
     "needs its keys or clients on certain shards": (
+        "test_prefix.py::test_a_crash_keeps_a_prefix_of_a_pipeline",
+        "test_prefix.py::test_a_promotion_keeps_a_prefix_of_a_pipeline",
+        "test_prefix.py::test_a_copy_has_a_prefix_with_all_that_preceded_it",
+        "test_prefix.py::test_a_copy_during_which_a_rewrite_begins_has_a_prefix",
+        "test_prefix.py::test_a_replica_whose_stream_is_behind_keeps_a_prefix",
+        "test_prefix.py::test_a_replica_whose_primary_falls_silent_keeps_all_across_a_crash",
         "test_flash_stalls.py::test_making_room_for_a_running_request_does_not_spill_its_value",
         "test_quick_remedies.py::test_writes_resume_when_a_script_is_killed_or_a_busy_shard_goes_on",
         "test_stream_heartbeats.py::test_a_replica_with_a_stalled_stream_lags_until_the_stream_moves",

@@ -92,6 +92,23 @@ uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is
                         is_in_aof);
 }
 
+/* ---- batches ---- */
+
+void commit_begin_batch(struct shard *shard, struct commit_member *member) {
+    bool is_txn = shard->aof != NULL && commit_group_txn(member) != 0;
+    if (is_txn)
+        aof_end_frame(shard); /* the earlier effects do not wait for the group */
+    commit_begin_group(shard, member);
+    if (is_txn)
+        aof_begin_txn(shard, commit_group_txn(member), commit_group_participants(member));
+}
+
+void commit_end_batch(struct shard *shard) {
+    if (shard->aof != NULL)
+        aof_end_txn(shard);
+    commit_end_group(shard);
+}
+
 /* ---- commands ---- */
 
 /* True if the command reads or writes no data. The channel of SPUBLISH is not a key, although it has a slot. */

@@ -10,6 +10,10 @@
 void commit_begin(struct shard *shard, const struct request *request);
 uint64_t commit_end(struct shard *shard, const struct request *request);
 
+/* Like commit_begin_group and commit_end_group, and enclose the batch in the AOF if its group is a transaction. */
+void commit_begin_batch(struct shard *shard, struct commit_member *member);
+void commit_end_batch(struct shard *shard);
+
 /* Reports that the effects of the reserved `lsn` are complete. Returns the LSN that their reply must wait for, or 0.
  * `effects` holds flags of enum commit_effect. `is_in_aof`: some of the effects went to this shard's AOF. */
 uint64_t commit_fill(struct shard *shard, uint64_t lsn, uint8_t effects, bool is_in_aof);

@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/memory.h"
+#include "shards/execute/command/commit_command.h"
 #include "shards/execute/txn/batch_prefetch.h"
 #include "shards/execute/txn/execute.h"
 #include "shards/execute/txn/lock_wait.h"
@@ -232,14 +233,15 @@ ATTR_HOT_INLINE struct batch *batch_arrive(struct shard *shard, struct message *
 ATTR_NOINLINE static void batch_begin_effects(struct shard *shard, const struct batch *batch) {
     effect_log_advance(shard, batch->message.number, batch->sent_ns);
     if (batch->is_multicast && effect_log_is_on(shard))
-        effect_log_begin_group(shard, batch->writers, batch->writers ? commit_cut(shard) : 0);
+        effect_log_begin_group(shard, batch->writers, batch->is_only_chain,
+                               batch->writers ? commit_cut(shard) : 0);
     if (batch->commit_member)
-        commit_begin_group(shard, batch->commit_member);
+        commit_begin_batch(shard, batch->commit_member);
 }
 
 ATTR_NOINLINE static void batch_end_effects(struct shard *shard, const struct batch *batch) {
     if (batch->commit_member)
-        commit_end_group(shard);
+        commit_end_batch(shard);
     effect_log_end_group(shard);
 }
 

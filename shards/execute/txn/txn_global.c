@@ -91,6 +91,7 @@ static void txn_global_request_locks(struct shard *shard, struct txn_global *txn
     for (unsigned i = 0; i < txn->part_count; i++)
         outbox_add_callback(shard, txn->parts[i].owner->index, &txn->parts[i].arrival, i,
                             request_may_write(&txn->request) ? REQUEST_MAY_WRITE : 0);
+    outbox_chain_txn(shard, &txn->request, shard->index);
 }
 
 static void txn_global_on_drained(struct shard *shard, struct drain *drain) {

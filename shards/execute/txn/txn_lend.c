@@ -239,6 +239,8 @@ ATTR_HOT_INLINE void txn_send(struct shard *shard, struct txn_lend *txn, const s
         lend->is_write = request_may_write(r);
         outbox_add_callback(shard, lend->owner, &lend->arrival, part, lend->is_write ? REQUEST_MAY_WRITE : 0);
     }
+    if (txn->set.owner_count != 0)
+        outbox_chain_txn(shard, r, txn->lends[0].owner);
 }
 
 /* Asks for the keys and subscribers of a new transaction. */

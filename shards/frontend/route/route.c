@@ -220,7 +220,9 @@ static inline void route_keep_together(const struct shard *shard, struct conn *c
  * (I2). */
 ATTR_HOT_INLINE bool route_try_batch(struct shard *shard, struct conn *conn, unsigned owner,
                                      struct request *r) {
-    if (owner == shard->index &&
+    bool is_chained = UNLIKELY(shard->has_lsns) && request_may_write(r) &&
+                      !(r->flags & REQUEST_IS_STREAMED) && outbox_chain(shard, conn, conn->order.next, owner);
+    if (owner == shard->index && !is_chained &&
         (shard_conn_of(conn)->route.iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES)))
         return false;
     r->to = (struct reply_to){

@@ -324,6 +324,22 @@ static void free_streams(struct replica *replica) {
     replica->streams = NULL;
 }
 
+/* Adds the parts of the described rounds to `bytes`. Returns false at the first that a stream has only in part. */
+static bool find_whole_rounds(const struct replica *replica, const struct buf_span *records,
+                              uint64_t *bytes) {
+    struct bytes unread = repl_stream_unread(&replica->stream);
+    struct repl_descriptor descriptor;
+    while (repl_stream_take_descriptor(&unread, replica->streams->count, &descriptor)) {
+        const struct repl_descriptor_part *parts = descriptor.parts;
+        for (unsigned i = 0; i < descriptor.count; i++)
+            if (parts[i].bytes > records[parts[i].stream].text.len - bytes[parts[i].stream])
+                return false;
+        for (unsigned i = 0; i < descriptor.count; i++)
+            bytes[parts[i].stream] += parts[i].bytes;
+    }
+    return true;
+}
+
 /* Rounds that were merged into the link's input come first, as far as they have not been applied. */
 static void copy_from_streams(const struct server *server, struct buf *out) {
     const struct replica *replica = server->repl.replica;
@@ -334,6 +350,9 @@ static void copy_from_streams(const struct server *server, struct buf *out) {
     struct buf_span records[SHARDS_MAX];
     for (unsigned i = 0; i < count; i++)
         records[i] = repl_frames_records(&replica->streams->items[i].frames);
+    uint64_t whole_bytes[SHARDS_MAX] = {};
+    if (!find_whole_rounds(replica, records, whole_bytes))
+        repl_cut_to_prefix(records, count, whole_bytes);
     if (!INJECTED(NO_CUT))
         repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);

@@ -216,15 +216,15 @@ static void on_task(struct shard *shard, struct message *message) {
     repl_wake(shard);
 }
 
-static void add_stream_bytes(const struct replica_rounds *rounds, struct repl_received_ends *ends) {
-    for (unsigned i = 0; i < ends->count; i++)
+void replica_rounds__add_records(const struct replica_rounds *rounds, struct repl_received_ends *ends) {
+    for (unsigned i = 0; rounds != NULL && i < ends->count; i++)
         ends->bytes[i] += rounds->stream_bytes[i];
 }
 
 /* Shard 0 does not change log.ends while rounds run. */
 static ATTR_NOINLINE void log_rounds(struct shard *shard, const struct replica_rounds *rounds) {
     struct repl_received_ends ends = shard->server->repl.replica->log.ends;
-    add_stream_bytes(rounds, &ends);
+    replica_rounds__add_records(rounds, &ends);
     replica_log__put_round(shard, &ends);
 }
 
@@ -232,19 +232,17 @@ static ATTR_NOINLINE void log_rounds(struct shard *shard, const struct replica_r
 static void run_batches(struct shard *shard, const struct replica_task *task,
                         const struct replica_batch *batches, unsigned count) {
     struct commit_member *member = task->commit_member;
-    struct shard_set participants = task->rounds->destinations;
-    uint64_t txn_id = task->rounds->txn_id;
     bool is_logged = count != 0 && shard->aof != NULL && !INJECTED(NO_ROUND_TXN);
     if (member != NULL)
         commit_begin_group(shard, member);
     if (is_logged)
-        aof_append_bracket(shard, SEGMENT_BEGIN, txn_id, &participants);
-    if (count != 0 && shard->aof != NULL && shard->index == shard_set_next(&participants, 0))
+        aof_begin_txn(shard, task->rounds->txn_id, &task->rounds->destinations);
+    if (count != 0 && shard->aof != NULL && shard->index == shard_set_next(&task->rounds->destinations, 0))
         log_rounds(shard, task->rounds);
     for (unsigned i = 0; i < count; i++)
         batches[i].batch->message.run(shard, &batches[i].batch->message);
     if (is_logged)
-        aof_append_bracket(shard, SEGMENT_PART, txn_id, &participants);
+        aof_end_txn(shard);
     if (member != NULL)
         commit_end_group(shard);
 }
@@ -565,12 +563,28 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
         return;
     for (unsigned i = 0; i < rounds->rounds.count; i++)
         keep_round(shard, rounds, &rounds->rounds.items[i]);
-    add_stream_bytes(rounds, &replica->log.ends);
+    replica_rounds__add_records(rounds, &replica->log.ends);
     if (outcome->needs_basalt)
         history->backlog.level_end[REPL_LEVEL_BASALT] = history->backlog.end;
     if (outcome->has_store)
         history->backlog.store_end = history->backlog.end;
     replica->conn->db = history->backlog.db;
+}
+
+/* Returns the descriptors to the link's input, where they tell a promotion how much of the streams is whole. */
+static void put_back(struct replica *replica, const struct replica_rounds *rounds) {
+    struct buf text = {};
+    for (unsigned r = 0; r < rounds->rounds.count; r++) {
+        const struct round *round = &rounds->rounds.items[r];
+        struct repl_descriptor descriptor = {.extent = round->extent, .count = round->part_count};
+        for (unsigned i = 0; i < round->part_count; i++) {
+            const struct part *part = &rounds->parts.items[round->first_part + i];
+            descriptor.parts[i] = (struct repl_descriptor_part){part->stream->index, part->bytes};
+        }
+        repl_descriptor_put(&text, &descriptor);
+    }
+    repl_stream_insert(&replica->stream, buf_bytes(&text));
+    buf_deinit(&text);
 }
 
 static void free_rounds(struct replica_rounds *rounds) {
@@ -597,12 +611,14 @@ void replica_rounds__collect(struct shard *shard) {
     } else if (rounds->check == REPLICA_CHECK_SERIAL) {
         repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));
         replica->merged_end = rounds->offset + rounds->bytes;
-        add_stream_bytes(rounds, &replica->log.ends);
+        replica_rounds__add_records(rounds, &replica->log.ends);
     } else {
         bool is_incomplete = rounds->check == REPLICA_CHECK_INCOMPLETE;
         replica_set_fault(replica,
                           is_incomplete ? REPLICA_FAULT_INCOMPLETE_ROUND : REPLICA_FAULT_MALFORMED_ROUND);
         replica->has_stream_start &= is_incomplete;
+        if (is_incomplete)
+            put_back(replica, rounds);
     }
     for (unsigned i = 0; i < rounds->parts.count; i++)
         server_counters(shard->server)[COUNTER_repl_input_bytes] +=

@@ -229,9 +229,18 @@ void commit_set_quiet(struct shard *shard, bool is_quiet) {
 
 void commit_attach_group(struct outbox *outbox) {
     struct commit_group *group = commit_group_new(&outbox->writing);
+    bool has_chain = false, has_parts = false;
+    SHARD_SET_FOR_EACH (to, &outbox->ordered) {
+        has_chain |= outbox->to[to]->has_chain;
+        has_parts |= outbox->to[to]->has_parts;
+    }
+    if (has_chain)
+        commit_group_set_txn(group, shard_next_txn_id(CONTAINER_OF(outbox, struct shard, outbox)));
     unsigned rank = 0;
-    SHARD_SET_FOR_EACH (to, &outbox->writing)
+    SHARD_SET_FOR_EACH (to, &outbox->writing) {
         outbox->to[to]->commit_member = commit_group_member(group, rank++);
+        outbox->to[to]->is_only_chain = !has_parts;
+    }
 }
 
 void commit_begin_group(struct shard *shard, struct commit_member *member) {

@@ -37,6 +37,7 @@ struct commit_group {
     atomic_uint references; /* I3 */
     unsigned member_count;
     struct shard_set participants;
+    uint64_t txn_id;
     struct commit_group *next_ready; /* work list of the committing thread */
     struct commit_member members[];
 };
@@ -57,6 +58,18 @@ struct commit_group *commit_group_new(const struct shard_set *participants) {
 struct commit_member *commit_group_member(struct commit_group *group, unsigned rank) {
     dcheck(rank < group->member_count);
     return &group->members[rank];
+}
+
+void commit_group_set_txn(struct commit_group *group, uint64_t txn_id) {
+    group->txn_id = txn_id;
+}
+
+uint64_t commit_group_txn(const struct commit_member *member) {
+    return member->group->txn_id;
+}
+
+const struct shard_set *commit_group_participants(const struct commit_member *member) {
+    return &member->group->participants;
 }
 
 static void release(struct commit_group *group) {

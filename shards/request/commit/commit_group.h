@@ -4,7 +4,8 @@
  * all its parts, and drops every frame that follows a dropped part. Suppose shard 0 has stored its part and a later
  * `SET`, but shard 1 has not stored its part. A crash now would lose the SET too, so its reply must wait for shard 1.
  *
- * A *commit group* is the set of cross-shard transactions that one coordinator sends in one multicast. It commits when
+ * A *commit group* is the set of cross-shard transactions that one coordinator sends in one multicast. If it has the
+ * chained writes of a pipeline (outbox.h), its batches are one more transaction, which encloses those. It commits when
  * every participant has stored its parts and the previous group of every participant has committed.
  * A shard may acknowledge only the frames before its first uncommitted group. An LSN (log
  * sequence number) identifies a frame; see commit.h.
@@ -25,6 +26,13 @@ struct commit_member;
 /* Allocates a group for at least one shard. Every member must be passed to commit_queue_begin or
  * commit_group_skip exactly once, and shards must see the groups they share in the same order. Any thread. */
 struct commit_group *commit_group_new(const struct shard_set *participants);
+
+/* Makes the group one transaction with this ID, which is not 0. Call it before any member is handed over. */
+void commit_group_set_txn(struct commit_group *group, uint64_t txn_id);
+
+/* The ID from commit_group_set_txn, or 0. These two are valid until the member's commit_queue_end. */
+uint64_t commit_group_txn(const struct commit_member *member);
+const struct shard_set *commit_group_participants(const struct commit_member *member);
 
 /* The member of the `rank`-th participant, counted from 0 in shard order. Valid until that member is handed over. */
 struct commit_member *commit_group_member(struct commit_group *group, unsigned rank);

@@ -34,8 +34,11 @@ static inline void effect_log_advance(struct shard *shard, uint64_t number, int6
 }
 
 /* Bracket this shard's batch of a multicast. `writers` is the number of shards with parts of its cross-shard writes, or
- * 0 if this is not one of them. `lsn_before` is the last LSN before the batch, and is used only with `writers`. */
-static inline void effect_log_begin_group(struct shard *shard, unsigned writers, uint64_t lsn_before) {
+ * 0 if this is not one of them. `is_only_chain`: they have only chained writes. `lsn_before` is the last LSN before the
+ * batch, and is used only with `writers`. */
+static inline void effect_log_begin_group(struct shard *shard, unsigned writers, bool is_only_chain,
+                                          uint64_t lsn_before) {
+    shard->repl_log->record.position.is_chain = is_only_chain;
     repl_log_begin_group(shard->repl_log, writers, lsn_before);
 }
 

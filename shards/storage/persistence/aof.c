@@ -13,7 +13,8 @@
  * requests that conflict with a waiting one queue after it (key_locks.h), and all others commute with it.
  *   I1  `queue` holds the frames from the first unfilled reservation on. While it is empty, frames go directly to the
  *       writer.
- *   I2  A frame ends at a commit_cut. Every effect up to that LSN is in this frame or an earlier one.
+ *   I2  A frame ends at a commit_cut. Every effect up to that LSN is in this frame or an earlier one, or waits for the
+ *       commit group of an enclosing transaction.
  *   I3  Pending effects become a frame before a request gets its own, so each payload starts with no database selected
  *       and the frames for one key are in execution order.
  *   I4  An effect that no command has produced (an eviction or expiration) makes all later reads wait for it.
@@ -63,6 +64,8 @@ bool aof_must_wait(const struct shard *shard, bool is_write) {
 static void write_frame(struct aof *aof, struct segment_frame *frame, uint64_t seq, struct bytes payload) {
     uint64_t acked = aof__count_acked(aof);
     frame->known = acked >= aof->always_seq ? acked : 0;
+    if (frame->kind == SEGMENT_MARKER && aof->tickets.shard_count > 1)
+        frame->issued = ticket_last(&aof->tickets);
     uint64_t given = aof_writer_append(&aof->writer, frame, payload);
     must(given == seq);
     aof->applied_in_writer = MAX_OF(frame->applied, aof->applied_in_writer);
@@ -108,9 +111,7 @@ static void mark_dirty(struct aof *aof) {
 }
 
 /* Appends a complete frame, queuing it if an earlier reservation is unfilled. */
-static void append_frame(struct aof *aof, struct segment_frame *frame, struct bytes payload) {
-    if (UNLIKELY(aof->applied != aof->applied_written) && frame->kind != SEGMENT_MARKER) /* I5 */
-        frame->applied = aof->applied_written = aof->applied;
+static void put_frame(struct aof *aof, struct segment_frame *frame, struct bytes payload) {
     if (link_is_empty(&aof->queue)) {
         write_frame(aof, frame, add_frame(aof), payload);
     } else {
@@ -120,6 +121,23 @@ static void append_frame(struct aof *aof, struct segment_frame *frame, struct by
         reservation->counted = payload.len + sizeof *reservation;
         aof->queued_bytes += reservation->counted;
     }
+}
+
+/* Call before each frame or reservation. A transaction whose part is not its only frame needs one for its beginning. */
+static void announce_txn(struct aof *aof) {
+    if (LIKELY(aof->txn_state != AOF_TXN_WITHOUT_FRAMES))
+        return;
+    aof->txn_state = AOF_TXN_WITH_FRAMES;
+    struct segment_frame begin = aof->txn_part;
+    begin.kind = SEGMENT_BEGIN;
+    put_frame(aof, &begin, BYTES_NONE);
+}
+
+static void append_frame(struct aof *aof, struct segment_frame *frame, struct bytes payload) {
+    announce_txn(aof);
+    if (UNLIKELY(aof->applied != aof->applied_written) && frame->kind != SEGMENT_MARKER) /* I5 */
+        frame->applied = aof->applied_written = aof->applied;
+    put_frame(aof, frame, payload);
 }
 
 void aof__clear_effects(struct aof *aof) {
@@ -189,6 +207,7 @@ static uint64_t number_of(const struct shard *shard, const struct request *r) {
 static struct aof_reservation *reserve(struct shard *shard, const struct request *r,
                                        const struct segment_frame *frame) {
     aof__end_frame(shard->aof); /* I3 */
+    announce_txn(shard->aof);
     struct aof_reservation *reservation = queue_frame(shard->aof, frame);
     reservation->number = number_of(shard, r);
     reservation->may_retry = r->flags & REQUEST_MAY_RETRY;
@@ -281,15 +300,32 @@ void aof_end(struct shard *shard, const struct request *r) {
         mark_effects_seen(aof);
 }
 
-void aof_append_bracket(struct shard *shard, enum segment_kind kind, uint64_t txn_id,
-                        const struct shard_set *participants) {
+/* ---- transactions of many requests ---- */
+
+void aof_begin_txn(struct shard *shard, uint64_t txn_id, const struct shard_set *participants) {
     struct aof *aof = shard->aof;
-    struct segment_frame frame = txn_part_frame(aof, txn_id, participants);
-    frame.kind = kind;
+    dcheck(aof->txn_state == AOF_TXN_NONE);
     aof__end_frame(aof);
     (void)commit_reserve(shard, true);
-    append_frame(aof, &frame, BYTES_NONE);
+    aof->txn_state = AOF_TXN_WITHOUT_FRAMES;
+    aof->txn_part = txn_part_frame(aof, txn_id, participants);
+}
+
+/* The pending effects become the part's payload, so most transactions take a single frame. */
+void aof_end_txn(struct shard *shard) {
+    struct aof *aof = shard->aof;
+    if (aof->txn_state == AOF_TXN_NONE)
+        return;
+    aof->txn_state = AOF_TXN_NONE;
+    update_floor(aof);
+    (void)commit_reserve(shard, true);
+    append_frame(aof, &aof->txn_part, buf_bytes(&shard->engine.effects));
     mark_dirty(aof);
+    aof__clear_effects(aof);
+}
+
+bool aof_is_in_txn(const struct shard *shard) {
+    return shard->aof != NULL && shard->aof->txn_state != AOF_TXN_NONE;
 }
 
 /* ---- epoch markers ---- */
@@ -317,6 +353,7 @@ void aof__put_marker(struct aof *aof, uint64_t epoch, uint64_t settled) {
 
 void aof_append_marker(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) {
     struct aof *aof = shard->aof;
+    dcheck(aof->txn_state == AOF_TXN_NONE);
     aof__end_frame(aof);
     /* Writes acknowledged by fsync from now on depend on all earlier ones, so the marker that begins appendfsync always
      * commits like a transaction part. */

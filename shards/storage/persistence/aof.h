@@ -73,10 +73,13 @@ bool aof_fill(struct shard *shard, struct aof_reservation *reservation);
 
 /* ---- transactions of many requests ---- */
 
-/* Appends SEGMENT_BEGIN or an empty SEGMENT_PART, which bracket requests that recovery keeps on all participants or on
- * none. Call both in one multicast and commit group. */
-void aof_append_bracket(struct shard *shard, enum segment_kind kind, uint64_t txn_id,
-                        const struct shard_set *participants);
+/* Enclose requests that recovery keeps on all participants or on none. Call both in one multicast and commit group.
+ * aof_end_txn does nothing unless a transaction has begun. */
+void aof_begin_txn(struct shard *shard, uint64_t txn_id, const struct shard_set *participants);
+void aof_end_txn(struct shard *shard);
+
+/* True between those two calls; false without an AOF. */
+bool aof_is_in_txn(const struct shard *shard);
 
 /* ---- a replica's input ---- */
 
@@ -130,6 +133,7 @@ struct aof_options {
     uint64_t offset;     /* where the next frame goes */
     uint64_t seq;        /* of the segment's last frame */
     uint64_t epoch;      /* the last epoch that is durable in all segments */
+    uint64_t ticket;     /* the highest in any segment (ticket.h) */
     enum aof_sync sync;
 };
 

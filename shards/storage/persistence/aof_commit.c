@@ -116,6 +116,7 @@ void aof__poll_journal(struct aof *aof) {
         return;
     uint64_t before = aof->journal.committed;
     aof->journal = aof_journal_poll(aof->journal_queue, aof->writer.durable);
+    ticket_note_durable(&aof->tickets, aof->journal.committed);
     if (aof->journal.committed > before)
         latency_record(aof->shard, LATENCY_AOF_FSYNC_ALWAYS, (uint64_t)aof->journal.flush_ns / NS_PER_MS);
 }

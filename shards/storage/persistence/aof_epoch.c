@@ -70,7 +70,7 @@ static void on_marker(struct shard *shard, struct message *message) {
 static bool on_marker_while_busy(struct shard *shard, struct message *message,
                                  const struct message_busy *busy) {
     const struct aof_epoch_marker *marker = CONTAINER_OF(message, struct aof_epoch_marker, message);
-    if (!busy->is_next || marker->member)
+    if (!busy->is_next || marker->member || aof_is_in_txn(shard))
         return false;
     bool is_running_script = atomic_load_explicit(&shard->busy->word, memory_order_relaxed) != 0;
     if (shard->aof && is_running_script &&

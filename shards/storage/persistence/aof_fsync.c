@@ -54,6 +54,7 @@ static void advance_durable_epoch(struct aof *aof) {
 
 static void on_writer_progress(struct aof_writer *writer) {
     struct aof *aof = CONTAINER_OF(writer, struct aof, writer);
+    ticket_note_durable(&aof->tickets, writer->durable);
     advance_durable_epoch(aof);
     advance_durable_epoch(aof);                  /* the newest marker may be durable too */
     if (aof->is_full && !aof->is_marker_overdue) /* a marker may wait for the file of another shard */
@@ -171,7 +172,19 @@ struct aof_sizes aof_sizes(const struct shard *shard) {
     };
 }
 
-static const struct aof_writer_ops writer_ops = {on_writer_progress, on_writer_error, on_writer_latency};
+/* A single segment is the serial order, and needs no tickets. */
+static uint64_t take_ticket(struct aof_writer *writer, bool is_always, uint64_t *durable_ticket) {
+    struct ticket_holder *tickets = &CONTAINER_OF(writer, struct aof, writer)->tickets;
+    if (tickets->shard_count == 1)
+        return 0;
+    uint64_t ticket = ticket_take(tickets, writer->appended);
+    if (is_always)
+        *durable_ticket = ticket_find_durable(tickets, ticket);
+    return ticket;
+}
+
+static const struct aof_writer_ops writer_ops = {on_writer_progress, on_writer_error, on_writer_latency,
+                                                 take_ticket};
 
 struct aof_writer_options aof__writer_options(const struct shard *shard, struct io_fs *fs,
                                               const struct aof_options *segment) {
@@ -190,6 +203,10 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     struct aof *aof = mem_zalloc(sizeof *aof);
     struct aof_writer_options writer = aof__writer_options(shard, options->fs, options);
     writer.seq = options->seq;
+    aof->tickets = (struct ticket_holder){.counter = &shard->server->aof->tickets,
+                                          .shard = shard->index,
+                                          .shard_count = shard->server->shard_count};
+    ticket_skip_to(aof->tickets.counter, options->ticket);
     aof->shard = shard;
     aof->generation = options->generation;
     aof->journal_queue = options->queue;
@@ -318,6 +335,7 @@ void aof__free(struct aof *aof) {
         gate_cause_set(shard->server, GATE_CAUSE_AOF, false);
     aof_journal_close(aof->journal_queue, aof->writer.durable);
     aof_writer_close(&aof->writer);
+    ticket_note_durable(&aof->tickets, UINT64_MAX);
     DYNARRAY_DEINIT(&aof->frame_cuts);
     mem_free(aof);
     shard->aof = NULL;

@@ -9,6 +9,7 @@
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_journal.h"
 #include "shards/storage/persistence/fsync_delay.h"
+#include "shards/storage/persistence/ticket.h"
 
 #include <stdatomic.h>
 
@@ -28,6 +29,7 @@ struct aof_reservation {
 struct aof {
     struct shard *shard;
     struct aof_writer writer;
+    struct ticket_holder tickets;
     uint64_t generation; /* of the writer's segment */
     enum aof_sync sync;  /* the appendfsync policy as of the last marker */
     struct link queue;   /* struct aof_reservation (I1) */
@@ -38,6 +40,9 @@ struct aof {
     int seen_db;         /* the database selected after those bytes */
     bool is_own_frame;   /* the running command gets its own frame */
     bool is_dirty;       /* a frame was appended since the last marker */
+    /* The transaction from aof_begin_txn. */
+    enum { AOF_TXN_NONE, AOF_TXN_WITHOUT_FRAMES, AOF_TXN_WITH_FRAMES } txn_state;
+    struct segment_frame txn_part;
     struct shared_budget_loan unwritten;
     bool is_full; /* this AOF has closed GATE_BACKPRESSURE, so writes wait */
     /* The age of the frames after the last marker that all shards have appended (aof_check_marker_lag). */

@@ -5,6 +5,7 @@
 #include "shards/request/gate/shared_budget.h"
 #include "shards/runtime/background_io.h"
 #include "shards/storage/persistence/aof_journal.h"
+#include "shards/storage/persistence/ticket.h"
 
 #include <stdatomic.h>
 #include <stdint.h>
@@ -66,6 +67,7 @@ struct aof_listing {
 
 /* Per server. Any thread may use the atomic fields; the others belong to shard 0. */
 struct aof_shared {
+    struct ticket_counter tickets;
     struct shared_budget unwritten;     /* frames and effects that wait for their segments */
     atomic_bool is_lost;                /* gate_aof_fault lasts until a new AOF is complete (aof_toggle.h) */
     atomic_bool is_dirty;               /* a frame was appended since the last marker */

@@ -98,6 +98,7 @@ void recovery_free(struct recovery *r) {
     must(!r->segments && !r->engines);
     recovery__rdb_close(r);
     manifest_deinit(&r->manifest);
+    manifest_deinit(&r->later);
     repl_received_free(r->received);
     recovery__free_fields(r);
     config_free(r->config);
@@ -418,6 +419,7 @@ static void recovery_open_aof(struct recovery *r, struct shard *shard) {
         .offset = s->tail.end,
         .seq = s->tail.seq,
         .epoch = r->settled,
+        .ticket = r->last_ticket,
         .sync = r->sync,
     };
     e = tail_entry_open(&r->location, r->generation, shard->index, s->tail.seq, &options.tail);
@@ -530,6 +532,10 @@ static void recovery_step_global(struct recovery *r) {
         r->generations_done = r->manifest.count;
         return;
     case STEP_CUT: recovery__cut(r); return;
+    case STEP_STORE_CUT:
+        recovery__store_cut(r);
+        recovery__unlist_later(r);
+        return;
     case STEP_RESHARD_BEGIN: recovery__begin_reshard(r, recovery_engines_wanted(r)); return;
     case STEP_RESHARD_END: recovery_drop_previous(r); return;
     case STEP_NEXT_GENERATION:
@@ -676,7 +682,8 @@ static enum recovery_step recovery_next(struct recovery *r) {
     case STEP_RESHARD_END:
     case STEP_KEEP_ORIGINALS: return recovery_after_reshard(r);
     case STEP_REPLAY: return STEP_KEEP_DROPPED;
-    case STEP_KEEP_DROPPED: return STEP_TRUNCATE;
+    case STEP_KEEP_DROPPED: return STEP_STORE_CUT;
+    case STEP_STORE_CUT: return STEP_TRUNCATE;
     case STEP_TRUNCATE:
         return ++r->generations_done < r->manifest.count ? STEP_NEXT_GENERATION : STEP_END_JOURNAL;
     case STEP_END_JOURNAL: return recovery_reshard_if_needed(r);

@@ -246,6 +246,8 @@ static bool recovery_allows_tails(struct recovery *r) {
 void recovery__cut(struct recovery *r) {
     if (!recovery_allows_tails(r))
         return;
+    if (config_aof(r->config)->aof_load_truncated)
+        recovery__reopen_copied(r);
     bool is_last = r->generation == &r->manifest.generations[r->manifest.count - 1];
     if (is_last && !r->generation->segments[0].is_closed ? !recovery_cut_open(r) : !recovery_check_closed(r))
         return;
@@ -254,6 +256,7 @@ void recovery__cut(struct recovery *r) {
         const struct segment_marker *last = segment_scan_find_marker(&s->scan, UINT64_MAX);
         if (is_last && last)
             r->epoch = MAX_OF(r->epoch, last->epoch);
+        r->last_ticket = MAX_OF(r->last_ticket, s->scan.ticket);
         r->txn_count = MAX_OF(r->txn_count, s->scan.txn_count);
     }
 }
@@ -351,6 +354,33 @@ static enum err recovery_write_again(struct recovery *r, struct recovery_segment
     return e == ERR_OK ? io_fs_fsync(r->location.fs, fd) : e;
 }
 
+void recovery__store_cut(struct recovery *r) {
+    char path[MANIFEST_PATH_MAX];
+    uint64_t seqs[SHARDS_MAX];
+    bool drops_frames = false;
+    for (unsigned k = 0; k < r->segment_count; k++) {
+        seqs[k] = r->segments[k].tail.seq;
+        drops_frames |= seqs[k] < r->segments[k].scan.seq;
+    }
+    enum err e =
+        drops_frames && !r->is_read_only ? tail_table_store_cut(&r->location, r->generation, seqs) : ERR_OK;
+    if (e == ERR_OK)
+        return;
+    tail_table_path(&r->location, r->generation, path);
+    recovery__fail(r, path, err_explain(e));
+}
+
+/* An older release must refuse the segment once it has newer frames, which it would take for a torn tail. The header
+ * keeps its length, and lies within one sector. */
+static enum err recovery_upgrade_header(const struct recovery *r, const struct recovery_segment *s, int fd) {
+    struct buf line = {};
+    segment_put_header(&line, &s->reader.header);
+    enum err e =
+        line.len == s->scan.first ? io_fs_write(r->location.fs, fd, buf_bytes(&line), 0) : ERR_CORRUPT;
+    buf_deinit(&line);
+    return e;
+}
+
 void recovery__truncate(struct recovery *r, unsigned k) {
     struct recovery_segment *s = &r->segments[k];
     char path[MANIFEST_PATH_MAX];
@@ -359,8 +389,8 @@ void recovery__truncate(struct recovery *r, unsigned k) {
         return;
     recovery__path(r, k, path);
     enum err e = io_fs_open(r->location.fs, path, O_RDWR, 0, &fd);
-    if (e == ERR_OK && r->cause == AOF_CUT_CRASH && s->tail.seq < s->scan.seq)
-        e = tail_table_allow_truncation(&r->location, r->generation, k, s->tail.seq);
+    if (e == ERR_OK && s->reader.header.version != SEGMENT_VERSION)
+        e = recovery_upgrade_header(r, s, fd);
     if (e == ERR_OK && s->tail.end < s->reader.size)
         e = io_fs_truncate(r->location.fs, fd, s->tail.end);
     if (e == ERR_OK)

@@ -56,6 +56,7 @@ enum recovery_step {
     STEP_SCAN,         /* read and verify the segments */
     STEP_CUT,          /* decide how much of each segment is kept */
     STEP_KEEP_DROPPED, /* copy the rest to other files */
+    STEP_STORE_CUT,
     STEP_TRUNCATE,
     STEP_END_JOURNAL,   /* the segments no longer need the commit journal */
     STEP_RESHARD_BEGIN, /* the four steps that move the keys to other engines (reshard.h) */
@@ -108,6 +109,7 @@ struct recovery {
     const struct warm *warm;        /* NULL unless this is a warm start */
     struct buf scripts, hit_counts; /* the fields of its keys file */
 
+    struct manifest later; /* the generations that recovery_copy.c has taken out of the manifest */
     /* The current generation; generations_done is its index in the manifest. */
     size_t generations_done;
     struct manifest_generation *generation;
@@ -122,6 +124,7 @@ struct recovery {
 
     /* Totals over all generations. */
     uint64_t epoch;           /* highest epoch in the last generation; new markers continue above it */
+    uint64_t last_ticket;     /* the highest in any segment */
     enum aof_cut_cause cause; /* why the segments of the open generation end where they do */
     bool is_short;            /* the open generation's cut lacks writes that were durable */
     uint64_t settled;         /* the last epoch common to all segments of the open generation */
@@ -296,6 +299,15 @@ void recovery__cut(struct recovery *r);
 
 /* Logs what the cut drops from segment k, and copies it to a file of its own. */
 void recovery__keep_dropped(struct recovery *r, unsigned k);
+
+/* After the scan: makes a closed generation the last and open one, if it was that when its files were copied. */
+void recovery__reopen_copied(struct recovery *r);
+
+/* Before any truncation: removes the generations after such a one from the manifest, and sets their segments aside. */
+void recovery__unlist_later(struct recovery *r);
+
+/* Records the cut in the tail table, if it drops frames. */
+void recovery__store_cut(struct recovery *r);
 
 /* Truncates segment k to the cut and makes the rest durable. */
 void recovery__truncate(struct recovery *r, unsigned k);

@@ -84,7 +84,7 @@ CASES = {
     "keys file with a tier": (FLASH | CACHE, "terminate", newer_keys_file, NEWER),
     "keys file": (WARM, "terminate", newer_keys_file, NEWER),
     "manifest": (AOF, "terminate", newer_manifest, NEWER),
-    "segment": (AOF, "terminate", lambda server: replace(server, "*/*.seg", b"SEGMENT 1 ", b"SEGMENT 2 "), NEWER),
+    "segment": (AOF, "terminate", lambda server: replace(server, "*/*.seg", b"SEGMENT 2 ", b"SEGMENT 3 "), NEWER),
     "journal": (AOF, "kill", lambda server: replace(server, "*/*.journal", b"JOURNAL 1 ", b"JOURNAL 2 "), NEWER),
     "position": (AOF, "terminate", newer_position, NEWER),
     "state file": (WARM, "terminate", state_file("group-dump.rdb.state", b"BASALTN2" + bytes(99)), NEWER),

@@ -119,7 +119,8 @@ def segments(server, name=""):
 
 
 def hold_unapplied(proxied, node, streams="yes", **args):
-    """Returns a replica on which each key of KEYS is 1, and 2 in the writes that it has received. No tick need have passed."""
+    """Returns a replica on which each key of KEYS is 1, and 2 in the writes that it has received. No tick need have passed:
+    each stream ends with the same multicast, which shows that none lacks an earlier write."""
     primary, proxy, _ = proxied
     replica = aof_replica(node, primary, streams, proxy.port, **args)
     assert primary.pipeline(*(("INCR", key) for key in KEYS), "WAIT 1 0") == [1] * 5
@@ -128,7 +129,7 @@ def hold_unapplied(proxied, node, streams="yes", **args):
     else:
         assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
     value = b"x" * 20000  # a large value
-    assert primary.pipeline(*(("INCRBY", key, 1) for key in KEYS), ("APPEND", "large", value)) == [2] * 4 + [len(value)]
+    assert primary.pipeline(("APPEND", "large", value), *(("INCRBY", key, 1) for key in KEYS)) == [len(value)] + [2] * 4
     wait_until(lambda: segments(replica.server).count(b"INCRBY") == 4 and value in segments(replica.server))
     return replica
 
@@ -370,8 +371,8 @@ def test_a_cut_does_not_bring_back_the_writes_that_it_drops(node):
 
 def test_after_a_crash_the_tools_leave_the_unapplied_writes_to_the_next_start(proxied, node, tmp_path):
     server = hold_unapplied(proxied, node).server
-    assert proxied[0]("SET", "lookalike", LOOKALIKE) == "OK"
-    wait_until(lambda: LOOKALIKE in segments(server))
+    assert proxied[0].pipeline(("SET", "lookalike", LOOKALIKE), *(("INCRBY", key, 0) for key in KEYS)) == ["OK"] + [2] * 4
+    wait_until(lambda: LOOKALIKE in segments(server) and segments(server).count(b"INCRBY") == 8)
     server.kill()
     with open(next(server.data_dir.glob("appendonlydir/*.0-of-3.seg")), "ab") as segment:
         segment.write(b"#r 9")

@@ -4,7 +4,6 @@
 #include "core/base/mem.h"
 #include "core/value/str.h"
 #include "shards/replication/primary/repl_wait.h"
-#include "shards/storage/recovery/recovery_internal.h"
 #include "test/sim/harness/node_tier.h"
 #include "test/sim/harness/seeds.h"
 #include "test/unit/content_digest.h"
@@ -162,14 +161,9 @@ bool harness_may_lose(const struct harness *h) {
     return h->options.appendfsync != APPENDFSYNC_ALWAYS && (h->was_power_cut || h->is_disk_broken);
 }
 
-bool harness_keeps_prefix(const struct harness *h) {
-    return h->options.appendfsync != APPENDFSYNC_ALWAYS && h->was_power_cut && !h->were_tails_complete;
-}
-
 void harness_crash(struct harness *h, bool is_power_cut) {
     h->crashed_ns = io_sim_now_ns(h->sim);
     h->was_power_cut = is_power_cut;
-    h->were_tails_complete = false;
     node_kill(&h->node, is_power_cut);
     for (unsigned i = 0; i < h->client_count; i++)
         client_drop(&h->clients[i]);
@@ -182,7 +176,6 @@ bool harness_restart(struct harness *h, const struct node_options *options) {
         harness_fail(h, "the server refuses to start");
         return false;
     }
-    h->were_tails_complete |= h->node.server->recovery->cause == AOF_CUT_CRASH;
     for (unsigned i = 0; i < h->workload_count; i++)
         if (h->workloads[i]->check_recovery)
             h->workloads[i]->check_recovery(h, h->shared[i]);

@@ -94,9 +94,8 @@ struct harness {
     char keys[HARNESS_KEYS][HARNESS_KEY_MAX]; /* hash tags, on distinct shards if possible */
     uint64_t step;
     bool was_power_cut;
-    bool were_tails_complete; /* in a recovery since the last harness_crash */
-    int64_t crashed_ns;       /* time of the last crash */
-    bool is_disk_broken;      /* faults are injected now, or were before the crash being checked */
+    int64_t crashed_ns;  /* time of the last crash */
+    bool is_disk_broken; /* faults are injected now, or were before the crash being checked */
     bool has_failed;
 };
 
@@ -168,10 +167,6 @@ void harness_step(struct harness *harness);
 bool harness_step_server(struct harness *harness);
 
 bool harness_is_done(const struct harness *harness);
-
-/* Must the data be an exact prefix, unacknowledged pipelined commands included? True after a power cut under everysec,
- * unless it left the files of a process crash. */
-bool harness_keeps_prefix(const struct harness *harness);
 
 /* May the last crash have lost something that was acknowledged or read? */
 bool harness_may_lose(const struct harness *harness);

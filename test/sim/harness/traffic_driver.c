@@ -79,8 +79,7 @@ static void traffic_on_restart(struct harness *h, void *shared) {
     struct traffic_round *round = ((struct traffic_shared *)shared)->round;
     if (!round || round->phase == TRAFFIC_RECOVERY)
         return;
-    struct traffic_crash crash = {.may_lose = harness_may_lose(h),
-                                  .keeps_prefix = harness_keeps_prefix(h) && !h->is_disk_broken};
+    struct traffic_crash crash = {.may_lose = harness_may_lose(h), .keeps_prefix = !h->is_disk_broken};
     if (!crash.may_lose)
         memcpy(crash.durable, round->known, sizeof crash.durable);
     traffic_on_crash(round, &crash);

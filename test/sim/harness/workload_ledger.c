@@ -211,16 +211,14 @@ static bool is_reachable(const struct writer *writer, unsigned n, struct state f
 void workload_ledger_check(struct harness *h, struct ledger *ledger, int port, enum ledger_promise promise) {
     for (unsigned w = 0; w < WRITERS_MAX && !h->has_failed; w++) {
         const struct writer *writer = &ledger->writers[w];
-        unsigned floor =
-                     promise == LEDGER_PREFIX || promise == LEDGER_ANY_WHOLE ? 0 : writer->seen[VIEW_REPLICA],
-                 tries = 0;
+        unsigned floor = promise == LEDGER_PREFIX ? 0 : writer->seen[VIEW_REPLICA], tries = 0;
         struct client c = client_of_port(h, port);
         if (promise == LEDGER_ACKNOWLEDGED && writer->seen[VIEW_PRIMARY] > floor)
             floor = writer->seen[VIEW_PRIMARY];
         put_read(&c, w);
         if (client_await(&c)) {
             struct state state = parse_read(&c, ledger);
-            if (promise <= LEDGER_SEEN_PREFIX)
+            if (promise != LEDGER_WHOLE)
                 (void)find_prefix(&c, writer, floor, state);
             else if (!is_reachable(writer, floor, writer->writes[floor].after, &state, &tries))
                 report(&c, writer, floor, "whole transactions");

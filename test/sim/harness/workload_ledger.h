@@ -23,9 +23,8 @@ struct ledger *workload_ledger_add(struct harness *harness, const struct ledger_
 enum ledger_promise {
     LEDGER_PREFIX,       /* the state after some request */
     LEDGER_SEEN_PREFIX,  /* the same, and not before one that the first replica has shown */
-    LEDGER_ANY_WHOLE,    /* whole requests */
-    LEDGER_WHOLE,        /* the same, with all that the first replica has shown */
-    LEDGER_ACKNOWLEDGED, /* the same, with all that the primary has acknowledged or shown */
+    LEDGER_ACKNOWLEDGED, /* the same, and not before one that the primary has acknowledged or shown */
+    LEDGER_WHOLE,        /* whole requests, with all that the first replica has shown */
 };
 
 /* Reads the data of the server on `port`, and fails the run unless it keeps the promise. */

@@ -1,9 +1,8 @@
 /* workload_private.c: each client sends long random pipelines on its own keys and compares the replies byte for byte
  * with a model.
  *
- * With the AOF, the model saves its state after each command. If a crash must leave a prefix (harness_keeps_prefix),
- * the recovered data must equal one of those states. Otherwise each key is checked separately, because
- * unacknowledged commands may survive on only some shards. */
+ * With the AOF, the model saves its state after each command. The recovered data must equal one of those
+ * states, and unless the crash may lose writes, not one from before the last reply. */
 #include "test/sim/harness/harness.h"
 
 #include "core/base/mem.h"
@@ -337,41 +336,16 @@ static bool private_matches_state(const struct private_client *own, const struct
     return true;
 }
 
-static bool private_key_matches_state(const struct private_client *own, const struct private_state *found,
-                                      unsigned db, unsigned k) {
-    for (unsigned state = own->answered; state < own->state_count; state++)
-        if (private_is_same(&found->values[db][k], &own->states[state].values[db][k]))
-            return true;
-    return false;
-}
-
 static void private_check_recovered(struct client *c) {
-    struct private_client *own = c->own;
+    const struct private_client *own = c->own;
     struct private_state found;
     private_find(c, &found);
-    if (harness_keeps_prefix(c->harness)) {
-        for (unsigned state = 0; state < own->state_count; state++)
-            if (private_matches_state(own, &found, state))
-                return;
-        harness_fail(c->harness, "client %u: no prefix of what it did gives the data after recovery",
-                     c->number);
-        return;
-    }
-    if (harness_may_lose(c->harness))
-        own->answered = 0;
-    for (unsigned db = 0; db < PRIVATE_DBS; db++)
-        for (unsigned k = 0; k < PRIVATE_KEYS; k++)
-            if (!private_key_matches_state(own, &found, db, k)) {
-                const struct private_value *actual = &found.values[db][k];
-                const struct private_value *was = &own->states[own->answered].values[db][k];
-                harness_fail(c->harness,
-                             "client %u: key %u of database %u has \"%.*s\" after recovery; when command %u "
-                             "of %u was "
-                             "answered it had \"%.*s\"",
-                             c->number, k, db, actual->len, actual->bytes, own->answered,
-                             own->state_count - 1, was->len, was->bytes);
-                return;
-            }
+    unsigned first = harness_may_lose(c->harness) ? 0 : own->answered;
+    for (unsigned state = first; state < own->state_count; state++)
+        if (private_matches_state(own, &found, state))
+            return;
+    harness_fail(c->harness, "client %u: no prefix of %u to %u of its commands gives the data after recovery",
+                 c->number, first, own->state_count - 1);
 }
 
 static void private_crashed(struct harness *h, void *shared) {

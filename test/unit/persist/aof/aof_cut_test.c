@@ -178,6 +178,108 @@ Test(aof_cut, is_the_greatest_consistent_cut, .timeout = 120) {
     io_sim_free(fixture.sim);
 }
 
+/* ---- tickets ---- */
+
+enum { TICKET_WRITES = 24 };
+
+/* Segments whose writes have one frame each, and the offset at which each frame ends. */
+struct ticket_run {
+    uint64_t ticket, durable_ticket;
+    struct buf texts[SHARDS];
+    size_t ends[SHARDS][2 * TICKET_WRITES + 2];
+    unsigned frames[SHARDS];
+    bool is_always;
+};
+
+static void run_put(struct ticket_run *run, unsigned k, struct segment_frame frame) {
+    frame.seq = ++run->frames[k];
+    frame.is_always = run->is_always;
+    struct segment_place place = segment_put_frame(&run->texts[k], 7 + k, &frame, BYTES_NONE);
+    if (frame.kind != SEGMENT_MARKER)
+        segment_add_ticket(&run->texts[k], place, ++run->ticket, run->is_always ? run->durable_ticket : 0);
+    run->ends[k][frame.seq] = run->texts[k].len;
+}
+
+static void run_put_marker(struct ticket_run *run, unsigned k, uint64_t epoch) {
+    run_put(run, k, (struct segment_frame){.kind = SEGMENT_MARKER, .epoch = epoch, .issued = run->ticket});
+}
+
+static void run_begin(struct ticket_run *run, bool is_always) {
+    *run = (struct ticket_run){.ticket = 1, .durable_ticket = 1, .is_always = is_always};
+    for (unsigned k = 0; k < SHARDS; k++) {
+        fixture_put_header(&run->texts[k], 7 + k, k, SHARDS);
+        run_put_marker(run, k, 1);
+    }
+}
+
+/* Cuts files that have the first present[k] frames, and expects the first wanted[k] to be kept. */
+static void run_check(struct ticket_run *run, const struct fixture *fixture, const unsigned *present,
+                      const unsigned *wanted) {
+    struct aof_cut_tail tails[SHARDS];
+    unsigned bad;
+    char why[512];
+    for (unsigned k = 0; k < SHARDS; k++) {
+        fixture_write(fixture, (char[]){'s', (char)('0' + k), '\0'},
+                      bytes_of(run->texts[k].ptr, run->ends[k][present[k]]));
+        buf_deinit(&run->texts[k]);
+    }
+    cr_assert_eq(cut_files(fixture, SHARDS, tails, &bad, why, sizeof why), ERR_OK, "%s", why);
+    for (unsigned k = 0; k < SHARDS; k++) {
+        cr_assert_eq(tails[k].seq, wanted[k], "segment %u", k);
+        aof_cut_tail_deinit(&tails[k]);
+    }
+}
+
+/* One client waits for each reply, and each segment is copied at a random moment. The shards append a second marker at
+ * different times, but before any write that follows it. */
+Test(aof_cut, a_copy_ends_before_the_first_missing_write) {
+    struct fixture fixture = fixture_new();
+    for (uint64_t seed = 1; seed <= test_rounds(500); seed++) {
+        struct rng rng;
+        struct ticket_run run;
+        unsigned present[SHARDS], wanted[SHARDS];
+        uint64_t copied_at[SHARDS];
+        bool has_marker[SHARDS] = {}, has_gap = false;
+        rng_init(&rng, seed);
+        run_begin(&run, seed % 2 == 0);
+        uint64_t marker_at = rng_below(&rng, TICKET_WRITES);
+        for (unsigned k = 0; k < SHARDS; k++) {
+            copied_at[k] = TICKET_WRITES / 2 + rng_below(&rng, TICKET_WRITES / 2);
+            present[k] = wanted[k] = 1;
+        }
+        for (unsigned now = 0; now < TICKET_WRITES; now++) {
+            unsigned k = (unsigned)rng_below(&rng, SHARDS);
+            if (now >= marker_at && !has_marker[k]) {
+                run_put_marker(&run, k, 2);
+                has_marker[k] = true;
+            }
+            run_put(&run, k, (struct segment_frame){.kind = SEGMENT_EFFECTS});
+            run.durable_ticket = run.ticket;
+            has_gap |= now >= copied_at[k];
+            present[k] = now < copied_at[k] ? run.frames[k] : present[k];
+            wanted[k] = has_gap ? wanted[k] : run.frames[k];
+        }
+        run_check(&run, &fixture, present, wanted);
+    }
+    io_sim_free(fixture.sim);
+}
+
+Test(aof_cut, under_always_a_write_that_was_not_durable_takes_no_later_one_with_it) {
+    struct fixture fixture = fixture_new();
+    struct ticket_run run;
+    unsigned present[SHARDS];
+    run_begin(&run, true);
+    run_put(&run, 0, (struct segment_frame){.kind = SEGMENT_EFFECTS});
+    for (unsigned i = 0; i < 2 * (SHARDS - 1); i++) {
+        unsigned k = 1 + i % (SHARDS - 1);
+        run_put(&run, k, (struct segment_frame){.kind = SEGMENT_EFFECTS});
+        present[k] = run.frames[k];
+    }
+    present[0] = 1;
+    run_check(&run, &fixture, present, present);
+    io_sim_free(fixture.sim);
+}
+
 /* Two segments of frames given by the test. */
 static enum err cut_two(const struct segment_frame *a, size_t a_count, const struct segment_frame *b,
                         size_t b_count, uint64_t *kept, unsigned *bad, char *why, size_t why_size) {

@@ -42,7 +42,7 @@ static void on_latency(struct aof_writer *w, enum io_file_kind kind, int64_t ns)
     cr_assert_geq(ns, 0);
 }
 
-static const struct aof_writer_ops ops = {on_progress, on_fault, on_latency};
+static const struct aof_writer_ops ops = {on_progress, on_fault, on_latency, NULL};
 
 static void fixture_init(struct writer_fixture *fixture, const char *path) {
     struct buf head = {0};

@@ -26,7 +26,7 @@ static bool is_valid(uint64_t segment_id, struct bytes text) {
                           bytes_of(text.ptr + line_bytes, text.len - line_bytes));
 }
 
-/* The bytes of format version 1. They must never change. */
+/* The bytes of format version 2, whose frames without tickets are those of version 1. They must never change. */
 Test(segment, golden_bytes) {
     struct buf b = {0};
     segment_put_header(&b, &(struct segment_header){.id = id, .generation = 1, .shard = 0, .shard_count = 2});
@@ -40,14 +40,26 @@ Test(segment, golden_bytes) {
                       &(struct segment_frame){
                           .kind = SEGMENT_PART, .seq = 2, .known = 1, .txn_id = 256, .participants = both},
                       effects);
+    struct segment_frame marker = {
+        .kind = SEGMENT_MARKER, .is_always = true, .seq = 3, .epoch = 2, .issued = 26};
+    segment_add_ticket(&b, segment_put_frame(&b, id, &marker, BYTES_NONE), 28, 25);
     struct bytes wanted =
-        BYTES_LIT("#BASALT-SEGMENT 1 7d6600111370d9bb 1 0 2 7d43227a290fe85b\r\n"
+        BYTES_LIT("#BASALT-SEGMENT 2 7d6600111370d9bb 1 0 2 46341c9d92cd91a9\r\n"
                   "#m 1 0 0 1 0 5efa64ee38074f84\r\n"
                   "#t 2 4d 1 100 3 4b29d0ec90654155\r\n"
                   "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$1\r\n2\r\n"
-                  "*3\r\n$3\r\nSET\r\n$1\r\nc\r\n$1\r\n3\r\n");
+                  "*3\r\n$3\r\nSET\r\n$1\r\nc\r\n$1\r\n3\r\n"
+                  "#M 3 0 0 2 0 ^1a +1c =19 8b8df2e4e0e6c125\r\n");
     cr_assert(bytes_equal(buf_bytes(&b), wanted), "%.*s", (int)b.len, b.ptr);
     buf_deinit(&b);
+}
+
+Test(segment, a_header_of_version_1_is_read) {
+    struct segment_header header;
+    size_t line_bytes;
+    cr_assert(segment_parse_header(BYTES_LIT("#BASALT-SEGMENT 1 7d6600111370d9bb 1 0 2 7d43227a290fe85b\r\n"),
+                                   &header, &line_bytes));
+    cr_assert(header.version == 1 && header.id == id);
 }
 
 /* Long payloads are hashed with AVX2 where the CPU has it. The files must not depend on that. */

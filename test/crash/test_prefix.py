@@ -1,0 +1,182 @@
+"""What survives a crash, a copy of the live files or a promotion is a prefix of the serial order, as with Redis.
+
+A client stores a job on shard 1, and then queues it on shard 2. No survivor may have the queue without the job.
+"""
+
+import contextlib
+import itertools
+import re
+import shutil
+import struct
+
+import pytest
+from support import stall
+from support.placement import client_on, keys_of, one_key_per_shard
+from support.replication import info
+from support.resp import encode
+from support.stream_proxy import LINK, StreamProxy
+from support.wait import wait_for_info, wait_until
+
+SHARDS = 4
+AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
+REPLICATION = {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600}
+EARLY, JOB, QUEUE, OTHER = one_key_per_shard(SHARDS)
+STORE, ENQUEUE = ("HSET", JOB, "state", "new"), ("SADD", QUEUE, "queued")
+
+
+def segment(server, shard):
+    return next(server.data_dir.glob(f"appendonlydir/*.{shard}-of-*.seg"))
+
+
+def has_logged(server, text):
+    return any(text in path.read_bytes() for path in server.data_dir.glob("appendonlydir/*.seg"))
+
+
+def keys_in(client):
+    return set(client("KEYS", "*"))
+
+
+def as_bytes(*keys):
+    return {key.encode() for key in keys}
+
+
+def follow(new_server, primary, port=None, **args):
+    replica = new_server(shards=2, args=AOF | REPLICATION | {"replicaof": ["127.0.0.1", port or primary.port]} | args)
+    client = replica.client()
+    wait_for_info(client, "replication", "master_link_status", "up")
+    wait_until(lambda: info(client, "aof_rewrite_in_progress") == info(client, "aof_rewrite_scheduled") == "0")
+    for _ in range(2):  # the second write is on the shard streams
+        assert primary.client().pipeline(("SET", EARLY, 1), "WAIT 1 0") == ["OK", 1]
+    return replica
+
+
+def promote(replica):
+    client = replica.client()
+    assert client("REPLICAOF", "NO", "ONE") == "OK"
+    return client
+
+
+# ---- a pipeline that is not acknowledged ----
+
+LATER_WRITES = {
+    "one key": ENQUEUE,
+    "split": ("MSET", QUEUE, "queued", OTHER, 1),
+    "lent keys": ("EVAL", "redis.call('SET', KEYS[1], 'queued') redis.call('SET', KEYS[2], 1)", 2, QUEUE, OTHER),
+    "borrowed keys": ("EVAL", "redis.call('SET', ARGV[1], 'queued')", 0, QUEUE),
+}
+
+
+def send_behind_a_stalled_owner(server, coordinator, later, is_one_read, witness):
+    """Kills the server once `witness` has logged the later write, while the job's owner has yet to run."""
+    client, observer = client_on(server, coordinator), client_on(server, coordinator)
+    with stall.stalled(server, 1):
+        if is_one_read:
+            client.send_raw(encode(*STORE) + encode(*later))
+        else:
+            client.send(*STORE)
+            stall.settle(observer)
+            client.send(*later)
+        wait_until(lambda: has_logged(witness, b"queued"))
+        server.process.kill()
+    server.kill()
+
+
+@pytest.mark.parametrize(("coordinator", "later", "is_one_read"), [
+    (0, "one key", True), (0, "one key", False), (2, "one key", False), (0, "split", False), (0, "lent keys", True),
+    (0, "borrowed keys", True)])
+def test_a_crash_keeps_a_prefix_of_a_pipeline(new_server, coordinator, later, is_one_read):
+    server = new_server(shards=SHARDS, args=AOF | stall.ARGS)
+    assert server.client()("SET", EARLY, 1) == "OK"
+    send_behind_a_stalled_owner(server, coordinator, LATER_WRITES[later], is_one_read, witness=server)
+    assert keys_in(server.start().client()) == as_bytes(EARLY)
+
+
+@pytest.mark.parametrize("is_one_read", [True, False])
+def test_a_promotion_keeps_a_prefix_of_a_pipeline(new_server, is_one_read):
+    primary = new_server(shards=SHARDS, args=REPLICATION | stall.ARGS)
+    replica = follow(new_server, primary)
+    send_behind_a_stalled_owner(primary, 0, ENQUEUE, is_one_read, witness=replica)
+    assert keys_in(promote(replica)) == as_bytes(EARLY)
+
+
+# ---- a client that waits for each reply ----
+
+@pytest.mark.parametrize("policy", ["everysec", "always"])
+def test_a_copy_has_a_prefix_with_all_that_preceded_it(new_server, tmp_path, policy):
+    """The job's segment is copied before the job, and the queue's afterwards. No marker follows the earlier writes."""
+    server = new_server(shards=SHARDS, args=AOF | {"appendfsync": policy, "hz": 1})
+    client, directory = server.client(), server.data_dir / "appendonlydir"
+    assert [client("SET", key, 1) for key in (EARLY, OTHER)] == ["OK", "OK"]
+    before = {path.name: path.read_bytes() for path in directory.iterdir()}
+    assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
+    after = {path.name: path.read_bytes() for path in directory.iterdir()}
+    server.kill()
+    job_segment = segment(server, 1).name
+    for is_table_early, is_in_place in itertools.product([True, False], repeat=2):
+        data_dir = server.data_dir if is_in_place else tmp_path / f"copy-{is_table_early}"
+        (data_dir / "appendonlydir").mkdir(parents=True, exist_ok=True)
+        for name in before:
+            is_early = name == job_segment or (is_table_early and name.endswith(".tails"))
+            (data_dir / "appendonlydir" / name).write_bytes((before if is_early else after)[name])
+        restored = new_server(shards=SHARDS, data_dir=data_dir, args=AOF)
+        assert keys_in(restored.client()) == as_bytes(EARLY, OTHER)
+        restored.kill()
+
+
+@pytest.mark.parametrize("is_listed_early", [True, False])
+def test_a_copy_during_which_a_rewrite_begins_has_a_prefix(new_server, tmp_path, is_listed_early):
+    """The job's segment is copied before the job and the rewrite, and all other files afterwards."""
+    server = new_server(shards=SHARDS, args=AOF | {"rdb-key-save-delay": 1_000_000})
+    client, directory = server.client(), server.data_dir / "appendonlydir"
+    assert [client("SET", key, 1) for key in keys_of(0, SHARDS, 60)] == ["OK"] * 60
+    names, job_segment = [path.name for path in directory.iterdir()], segment(server, 1)
+    early = job_segment.read_bytes()
+    assert [client(*STORE), client(*ENQUEUE)] == [1, 1] and "started" in client("BGREWRITEAOF")
+    wait_until(lambda: b" frames " in (directory / "appendonly.aof.manifest").read_bytes())
+    assert client("SET", OTHER, 1) == "OK"
+    shutil.copytree(directory, tmp_path / "appendonlydir",
+                    ignore=lambda _, found: [name for name in found if is_listed_early and name not in names])
+    server.kill()
+    (tmp_path / "appendonlydir" / job_segment.name).write_bytes(early)
+    restored = new_server(shards=SHARDS, data_dir=tmp_path, args=AOF)
+    assert keys_in(restored.client()) == as_bytes(*keys_of(0, SHARDS, 60))
+    assert restored.client()("SET", JOB, 1) == "OK" and "started" in restored.client()("BGREWRITEAOF")
+    wait_for_info(restored.client(), "persistence", "aof_rewrite_in_progress", "0")
+    restored.kill()
+    assert keys_in(restored.start().client()) == as_bytes(JOB, *keys_of(0, SHARDS, 60))
+
+
+@pytest.mark.parametrize("event", ["promotion", "crash"])
+def test_a_replica_whose_stream_is_behind_keeps_a_prefix(new_server, event):
+    primary = new_server(shards=SHARDS, args=REPLICATION)
+    client = primary.client()
+    with contextlib.closing(StreamProxy(primary.port)) as proxy:
+        replica = follow(new_server, primary, proxy.port)
+        proxy.edits[1] = lambda _: b""
+        reader = replica.client()
+        offset = info(reader, "slave_repl_offset")
+        assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
+        wait_until(lambda: info(reader, "slave_read_repl_offset") != offset and has_logged(replica, b"queued"))
+        if event == "crash":
+            replica.kill()
+            replica.start(args={"replicaof": ["no", "one"]})
+        assert keys_in(promote(replica)) == as_bytes(EARLY)
+
+
+def is_silence_noted(replica):
+    """True if the last prefix frame has records of the job's stream (cluster/replication/repl_received.c)."""
+    frames = re.findall(rb"#r \w+ 38 [^\r]*\r\n\x04\0{7}(.{48})", segment(replica, 0).read_bytes(), re.DOTALL)
+    return bool(frames) and struct.unpack("<6Q", frames[-1])[2 + 1] != 0
+
+
+def test_a_replica_whose_primary_falls_silent_keeps_all_across_a_crash(new_server):
+    """No descriptor says that the streams are whole, so the replica's AOF must note their silence."""
+    primary = new_server(shards=SHARDS, args=REPLICATION)
+    client = primary.client()
+    with contextlib.closing(StreamProxy(primary.port)) as proxy:
+        replica = follow(new_server, primary, proxy.port, hz=100)
+        proxy.edits[LINK] = lambda _: b""
+        assert client(*STORE) == 1
+        wait_until(lambda: has_logged(replica, b"HSET") and is_silence_noted(replica))
+        replica.kill()
+        assert keys_in(replica.start(args={"replicaof": ["no", "one"]}).client()) == as_bytes(EARLY, JOB)
