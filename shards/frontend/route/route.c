@@ -190,19 +190,20 @@ ATTR_NOINLINE static void route_run_local(struct shard *shard, struct conn *conn
 
 /* Records a destination of the connection in this iteration. A second destination makes the batches a multicast
  * (I2). */
-static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
+ATTR_HOT_INLINE void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
     struct shard_conn_route *route = &shard_conn_of(conn)->route;
-    if (route->iteration != shard->iteration || route->destination == ROUTE_TO_NONE) {
+    if (route->iteration != shard->iteration) {
         route->iteration = shard->iteration;
         route->destination = (int)owner;
-        return;
-    }
-    if (route->destination == (int)owner)
-        return;
-    if (route->destination != ROUTE_TO_SEVERAL)
+    } else if (route->destination == ROUTE_TO_SEVERAL) {
+        outbox_order(&shard->outbox, owner);
+    } else if (route->destination == ROUTE_TO_NONE) {
+        route->destination = (int)owner;
+    } else if (route->destination != (int)owner) {
         outbox_order(&shard->outbox, (unsigned)route->destination);
-    outbox_order(&shard->outbox, owner);
-    route->destination = ROUTE_TO_SEVERAL;
+        outbox_order(&shard->outbox, owner);
+        route->destination = ROUTE_TO_SEVERAL;
+    }
 }
 
 /* Keeps `parsed` and the later commands from running at once, if one of the later may need another shard (I2). */
