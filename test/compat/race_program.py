@@ -371,7 +371,7 @@ def smaller_programs(program):
     """Programs with one connection, one action, or a part of one less."""
     actions = program.actions
     for number in sorted({action.connection for action in actions} - {None}):
-        yield replace(program, actions=tuple(action for action in actions if action.connection != number))
+        yield replace(program, actions=possible(action for action in actions if action.connection != number))
     for index, action in reversed(list(enumerate(actions))):
         if action.kind is not Kind.COPY and len(fewer := possible(without(actions, index))) < len(actions):
             yield replace(program, actions=fewer)
