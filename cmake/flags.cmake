@@ -27,13 +27,18 @@ endif()
 # Doing without link-time optimisation, or compiling gossip, Sentinel and metrics with -O1, would save little build time.
 set(CMAKE_C_FLAGS_RELEASE "-O2 -g1 -DNDEBUG")
 
-# If ccache is installed, all clones and worktrees share their objects: it ignores the path of the checkout.
+# If ccache is installed, it keeps objects across branches and build directories. Other checkouts share only those that
+# are compiled alone, such as the tests, because CMake's unity files name their sources by absolute path.
 # Only in its depend mode does it notice a change of a file that #embed names.
 find_program(CCACHE ccache)
 if(CCACHE AND NOT DEFINED CMAKE_C_COMPILER_LAUNCHER)
     set(CMAKE_C_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
                                   ${CCACHE})
 endif()
+
+# ar writes the index itself. A run of ranlib would take as long again, because each loads the compilers' plugins.
+set(CMAKE_C_ARCHIVE_CREATE "<CMAKE_AR> qcs <TARGET> <LINK_FLAGS> <OBJECTS>")
+set(CMAKE_C_ARCHIVE_FINISH "")
 
 add_library(basalt_flags INTERFACE)
 target_compile_definitions(basalt_flags INTERFACE _GNU_SOURCE)

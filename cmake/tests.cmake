@@ -64,6 +64,7 @@ function(test_program source labels seconds)
     if(label STREQUAL unit)
         # Optimising a test takes longer than running it. The code under test keeps the preset's level.
         target_compile_options(${target} PRIVATE -O0 -include ${CMAKE_SOURCE_DIR}/test/unit/assertions.h)
+        target_link_options(${target} PRIVATE LINKER:--as-needed)
     endif()
     if(labels STREQUAL unit)
         set_target_properties(${target} PROPERTIES BASALT_SAME_UNDER_ASAN ON)
@@ -131,8 +132,14 @@ if(NOT BASALT_SANITIZE MATCHES thread)
     pkg_lib(criterion criterion)
     # data_type_test.c replaces this file at link time, which works only if the file is an object of its own.
     set_source_files_properties(${CMAKE_SOURCE_DIR}/core/value/data_type.c PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-    add_library(criterion_start OBJECT ${CMAKE_SOURCE_DIR}/test/unit/criterion_start.c)
+    # Criterion executes the program anew for each test, so loading its libraries takes longer than most tests.
+    pkg_check_modules(git2 REQUIRED libgit2)
+    string(REGEX MATCH "^[0-9]+\\.[0-9]+" git2_soversion ${git2_VERSION})
+    add_library(criterion_start SHARED ${CMAKE_SOURCE_DIR}/test/unit/criterion_start.c)
+    set_target_properties(criterion_start PROPERTIES OUTPUT_NAME git2 SOVERSION ${git2_soversion}
+                          LIBRARY_OUTPUT_DIRECTORY ${test_bin}/lib COMPILE_OPTIONS "" LINK_OPTIONS "")
     target_link_libraries(criterion_start PRIVATE basalt_flags)
+    set(criterion_libraries -Wl,--push-state,--no-as-needed criterion_start -Wl,--pop-state lib_criterion)
     # CI runs every unit test under ASan. Without ASan it runs only those labelled unit-native, which show more there: they
     # repeat more often, or they concern the allocator, which ASan replaces.
     set(differs_under_asan "test_rounds|test_stride|heap|defrag|SANITIZE")
@@ -151,7 +158,7 @@ if(NOT BASALT_SANITIZE MATCHES thread)
         if(differences)
             list(APPEND labels unit-native)
         endif()
-        test_program(${source} "${labels}" 300 criterion_start ${layer} lib_criterion)
+        test_program(${source} "${labels}" 300 ${layer} ${criterion_libraries})
     endforeach()
 endif()
 

@@ -1,11 +1,12 @@
-/* criterion_start.c: keeps Criterion from starting libgit2. Every unit test program links this file.
+/* criterion_start.c: keeps Criterion from loading libgit2. Every unit test program links this file, as a shared library
+ * with the name of libgit2.
  *
- * Criterion 2.4 starts libgit2 in each program, and libgit2 then parses all certificates of the system, which takes
- * longer than most programs' tests. Criterion uses libgit2 only to show differences for <criterion/new/assert.h>, which
- * no test includes. The dynamic linker prefers these definitions to those of the library. */
+ * The real one needs a dozen more libraries and parses all certificates of the system, which takes longer than most
+ * programs' tests. Criterion uses it only to show differences for <criterion/new/assert.h>, which no test includes. */
 
 int git_libgit2_init(void);
 int git_libgit2_shutdown(void);
+int git_diff_buffers(...);
 
 /* Both return the number of starts that are not yet shut down. */
 int git_libgit2_init(void) {
@@ -14,4 +15,9 @@ int git_libgit2_init(void) {
 
 int git_libgit2_shutdown(void) {
     return 0;
+}
+
+/* Always fails. */
+int git_diff_buffers(...) {
+    return -1;
 }
