@@ -193,6 +193,18 @@ def pool(worker_pool):
     worker_pool.stop(shards_kept=max(SHARDS))
 
 
+@pytest.fixture(scope="session")
+def files_with_shared_servers(request):
+    return {item.path for item in request.session.items if "pool" in item.fixturenames}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def no_idle_servers(request, worker_pool, files_with_shared_servers):
+    """Stops the shared servers before a file that needs none. A start costs as much CPU time as ten idle seconds."""
+    if request.path not in files_with_shared_servers:
+        worker_pool.stop()
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     outcome = yield

@@ -25,7 +25,7 @@ def wait_until(condition, seconds=WAIT_SECONDS_MAX):
     while not (value := condition()):
         waited = time.monotonic() - started
         assert waited < seconds, f"the condition was still false after {seconds} s"
-        time.sleep(min(0.002 + waited / 8, 0.05))  # polling costs both sides CPU time
+        time.sleep(min(0.002 + waited / 4, 0.05))  # polling costs both sides CPU time
     return value
 
 
