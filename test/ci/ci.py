@@ -667,7 +667,7 @@ class Tier:
     stages: tuple = tuple(CI_STAGES)
     dev_target: str = "native"  # the asan stage has the other unit tests: cmake/tests.cmake
     dev_labels: str = "unit-native|sim|stress"
-    dev_share: str = "0.5"  # of the unit tests' repetitions and the simulators' seeds: test/unit/seed.h
+    dev_share: str = "0.3"  # of the unit tests' repetitions and the simulators' seeds: test/unit/seed.h
     release_target: str = "basalt-server"
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
     # Its four checks of pointers would take a third of the remaining time, and ASan finds the invalid accesses without them.

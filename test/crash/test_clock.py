@@ -216,6 +216,7 @@ def end_with_one_marker(data_dir):
     return all(words[:1] == [b"#m"] for words in last_lines) and len({tuple(words[4:5]) for words in last_lines}) == 1
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [1, 3])
 def test_a_cut_drops_later_writes_that_no_marker_follows(new_server, set_clock, shard_count):
     """As after a crash. Redis 8.8 puts a timestamp before the writes, and so drops them too."""

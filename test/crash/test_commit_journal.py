@@ -235,6 +235,7 @@ def test_a_start_on_a_full_disk_does_without_the_journal(server, monkeypatch):
     write_until(server, lambda: blocks(server))
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [SHARDS, 3])
 def test_a_start_completes_the_segments(server, shard_count):
     value = crash_and_lose_journaled_frames(server)

@@ -315,6 +315,7 @@ def snapshot_failures(test):
     return pytest.mark.parametrize("action", ["enospc", "eio"])(pytest.mark.parametrize("failpoint", failpoints)(test))
 
 
+@pytest.mark.axes("action")
 @snapshot_failures
 def test_a_failed_snapshot_keeps_the_previous_one(failpoint_server, failpoint, action):
     server, client = start_with_rounds(failpoint_server, 10, appendonly="no", save="3600 1")
@@ -337,6 +338,7 @@ def test_a_failed_snapshot_keeps_the_previous_one(failpoint_server, failpoint, a
     assert check_rounds(server.client(), 10 if is_old else 20) == (10 if is_old else 20)
 
 
+@pytest.mark.axes("action")
 @snapshot_failures
 def test_shutdown_is_refused_if_saving_fails(failpoint_server, failpoint, action):
     """Applies to SHUTDOWN and SIGTERM unless forced. Shutdown succeeds once the disk recovers."""
@@ -503,6 +505,7 @@ def test_release_builds_have_no_failpoints(new_server):
     assert server.client()("DEBUG", "FAILPOINT").code == "ERR"
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
 def test_ping_fails_while_the_aof_cannot_be_written(failpoint_server, new_server, shard_count):
     """As in Redis 8.8, which is what makes sentinels replace a primary with a full disk."""

@@ -66,6 +66,7 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy)
     assert fill(client, server.client()) > acked // 2, "the failed rewrite must release its disk space"
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["everysec", "always"])
 @pytest.mark.parametrize("way", ["rewrite", "shutdown"])
 def test_freed_space_is_used_at_once(new_server, data_dir, policy, way):
@@ -137,6 +138,7 @@ def test_a_snapshot_on_a_full_disk_keeps_the_previous_one(new_server, data_dir):
     assert server.client()("DBSIZE") == 100
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
 def test_a_backup_over_the_network_needs_no_room(new_server, data_dir, tmp_path_factory, shard_count):
     """As in Redis 8.8, `redis-cli --rdb` rescues the data from a full disk."""

@@ -116,6 +116,7 @@ def test_an_injected_bug_is_detected(history_program, new_server, buggy_server, 
     pytest.fail("the injected bug was not detected")
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 @pytest.mark.parametrize("how", ["sigterm", "shutdown"])

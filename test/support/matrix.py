@@ -29,7 +29,8 @@ def split_parameters(parameters, axes):
 
 
 def has_one_shard(position):
-    return 1 in (position.get("shards"), position.get("shard_count"))
+    """Whatever its name, an axis with the value 1 is taken for a number of shards."""
+    return any(value == 1 and value is not True for value in position.values())
 
 
 def choose(positions, count, rotation):

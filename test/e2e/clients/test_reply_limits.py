@@ -41,6 +41,7 @@ def limited(request, new_server):
     return new_server(shards=request.param, args=LIMITS)
 
 
+@pytest.mark.axes("limited")
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("setup, commands", CASES.values(), ids=CASES.keys())
 def test_a_reply_ends_at_the_limit(limited, resp, setup, commands):
@@ -51,6 +52,7 @@ def test_a_reply_ends_at_the_limit(limited, resp, setup, commands):
     assert control("PING") == "PONG"
 
 
+@pytest.mark.axes("limited")
 def test_a_transaction_that_loses_its_reply_still_writes(limited):
     control, reader = limited.client(), limited.client()
     control.pipeline(*SERIES)
@@ -59,6 +61,7 @@ def test_a_transaction_that_loses_its_reply_still_writes(limited):
     assert control.pipeline("MGET a b", "LLEN c") == [[b"1", b"2"], 1]
 
 
+@pytest.mark.axes("limited")
 @pytest.mark.parametrize("setup, command", [(SERIES, EMPTY_BUCKETS), (NESTED_ARRAYS, INDENTED)], ids=["series", "json"])
 def test_a_reply_to_a_script_ends_at_its_memory_limit(limited, setup, command):
     client = limited.client()
@@ -67,12 +70,14 @@ def test_a_reply_to_a_script_ends_at_its_memory_limit(limited, setup, command):
         assert "the reply is too large for a script" in client("EVAL", "return redis.call(unpack(ARGV))", 1, command[1], *command)
 
 
+@pytest.mark.axes("limited")
 def test_the_keys_of_one_shard_end_at_the_memory_limit_of_a_script(limited):
     client = limited.client()
     client.pipeline(*[("SET", f"{{a}}{n:0100000}", 1) for n in range(30)], "CONFIG SET script-memory-limit 1mb")
     assert "the reply is too large for a script" in client("EVAL", "return #redis.call('KEYS', '*')", 0)
 
 
+@pytest.mark.axes("limited")
 def test_a_reply_over_a_limit_counts_as_the_error_that_its_reader_gets(limited):
     """In Redis 8.8.0, errorstats has each error reply once, under its first word, and nothing for a closed client."""
     client = limited.client()
@@ -86,6 +91,7 @@ def test_a_reply_over_a_limit_counts_as_the_error_that_its_reader_gets(limited):
     assert b"total_error_replies:3\r" in client.do("INFO stats")
 
 
+@pytest.mark.axes("limited")
 def test_a_script_reads_more_than_its_client_may_get(limited):
     """As in Redis 8.8.0. Magento's cache backend reads all members of a tag in a script, to delete their keys."""
     client = limited.client()
@@ -114,6 +120,7 @@ def repeated(call, *keys):
     return ("EVAL", f"for _ = 1, 1000 do redis.call({call}) end return 1", len(keys), *keys, LONG)
 
 
+@pytest.mark.axes("limited")
 def test_the_monitor_lines_of_one_script_end_at_the_limit(limited):
     client, *monitors = [limited.client() for _ in range(4)]
     for monitor in monitors:
@@ -126,6 +133,7 @@ def test_the_monitor_lines_of_one_script_end_at_the_limit(limited):
     assert "later" in monitor.read()
 
 
+@pytest.mark.axes("count")
 @pytest.mark.parametrize("call", ["'PUBLISH', 'news', ARGV[1]", "'INCR', KEYS[1] .. ''"], ids=["messages", "events"])
 @pytest.mark.parametrize("count", [1, 4])
 def test_the_large_messages_of_one_script_take_little_memory(new_server, count, call):
@@ -148,6 +156,7 @@ def test_a_script_with_many_messages_delivers_each_once(new_server):
     assert [subscriber.read()[2].rstrip(b"x") for _ in range(121)] == [b"%d" % i for i in range(1, 121)] + [b"end"]
 
 
+@pytest.mark.axes("limited")
 @pytest.mark.parametrize("by", ["w*", LONG + "*"], ids=["weight", "pattern"])
 def test_sort_does_not_copy_a_long_weight_or_pattern_for_each_element(limited, by):
     client = limited.client()

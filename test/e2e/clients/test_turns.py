@@ -62,6 +62,7 @@ def longest_run(lists):
     return max(len(list(run)) for _, run in itertools.groupby(number for _, number in order))
 
 
+@pytest.mark.axes("transport")
 @pytest.mark.parametrize("transport", TRANSPORTS)
 @pytest.mark.parametrize("kind", ["command", "script"])
 def test_a_get_does_not_wait_for_a_stream_on_its_shard(new_server, transport, kind):
@@ -88,6 +89,7 @@ def test_a_get_does_not_wait_for_a_stream_of_cheap_commands(new_server, backend)
     assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
 
 
+@pytest.mark.axes("owner")
 @pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
 @pytest.mark.parametrize("kind", ["command", "script"])
 def test_streams_take_turns(new_server, owner, kind):
@@ -99,6 +101,7 @@ def test_streams_take_turns(new_server, owner, kind):
     assert min(own[-1] for own in lists) > 4 * PAIRS  # all end at about the same time
 
 
+@pytest.mark.axes("owner")
 @pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
 @pytest.mark.parametrize("pairs, width", [(1, 1), (15, 1), (15, 40)])
 def test_a_short_pipeline_on_one_shard_is_not_interrupted(new_server, owner, pairs, width):
@@ -146,6 +149,7 @@ def test_a_slow_command_is_not_estimated_from_the_cheap_ones_before_it(new_serve
     assert longest_run(positions(server, clients, slow_command("command", tag) + encode("INCR", tag + "n"))) <= 4
 
 
+@pytest.mark.axes("owner")
 @pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
 def test_a_waiting_stream_runs_to_its_end_after_fin(new_server, owner):
     server = new_server(shards=4, args=ARGS)

@@ -453,6 +453,7 @@ def test_nodes_agree_on_the_internal_secret(new_server, program):
     wait_until(lambda: int(a("DEBUG", "INTERNAL_SECRET")) == int(b("DEBUG", "INTERNAL_SECRET")))
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", PEERS)
 def test_a_peer_and_basalt_elect_each_other(new_server, peer, long):
     """Without the first primary, a majority needs the votes of both kinds of node."""

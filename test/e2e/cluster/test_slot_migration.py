@@ -416,6 +416,7 @@ def test_a_migration_brings_the_indexes_before_any_sync(new_server):
     assert dest.client.pipeline("MULTI", "FT._LIST", "EXEC")[-1][0] == ["i"]
 
 
+@pytest.mark.axes("shard_streams")
 @pytest.mark.parametrize("shard_streams", ["yes", "no"])
 def test_a_cancelled_import_leaves_no_stale_index(new_server, start_until, shard_streams):
     """A TEMPORARY one would delete keys that were written after its end."""

@@ -39,6 +39,7 @@ def set_idle_seconds(client, seconds):
     assert client("CONFIG", "SET", "compression-min-idle-seconds", seconds) == "OK"
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", POLICIES)
 def test_a_full_server_compresses_before_it_evicts_or_refuses(new_server, policy):
     client = new_server(shards=3, args=FULL | {"maxmemory-policy": policy}).client()
@@ -49,6 +50,7 @@ def test_a_full_server_compresses_before_it_evicts_or_refuses(new_server, policy
     assert stat(client, "used_memory_peak") < 1.5 * LIMIT
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", POLICIES)
 def test_idle_values_are_compressed_while_memory_is_free(new_server, policy):
     """The clock of LFU counts minutes, so the idle time is 0."""
@@ -57,6 +59,7 @@ def test_idle_values_are_compressed_while_memory_is_free(new_server, policy):
     wait_for_stat(client, "compression_values", 100)
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-auto", "noeviction"])
 def test_values_in_use_do_not_become_idle(new_server, policy):
@@ -73,6 +76,7 @@ def test_values_in_use_do_not_become_idle(new_server, policy):
     assert stat(client, "compression_hits") < 10
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-auto"])
 def test_hot_and_often_changed_values_stay_plain_under_pressure(new_server, policy):
     client = new_server(shards=2, args=FULL | {"maxmemory-policy": policy}).client()

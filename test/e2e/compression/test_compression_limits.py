@@ -34,6 +34,7 @@ WRITES = {
 }
 
 
+@pytest.mark.axes("way")
 @pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.slow), 3])
 @pytest.mark.parametrize("way", [way if way in ("multi", "undeclared") else pytest.param(way, marks=pytest.mark.slow) for way in WRITES])
 def test_writes_to_many_large_values_stay_bounded_and_complete(new_server, way, shards):
@@ -85,6 +86,7 @@ def receives(client, expected):
     return at == len(expected)
 
 
+@pytest.mark.axes("way")
 @pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
 def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     """Scripts on all three shards at once can exceed so small a maxmemory (docs/guides/COMPATIBILITY.md), so they may not evict.
@@ -174,6 +176,7 @@ def test_sort_keeps_its_expanded_values_while_it_borrows_more_keys(new_server):
     assert server.terminate() == 0
 
 
+@pytest.mark.axes("way")
 @pytest.mark.parametrize("way", ["pipeline", "multi"])
 def test_memory_stays_bounded_after_compression_is_turned_off(new_server, way):
     """A full server allows GETEX, as it does LPOP, although that makes the value plain."""

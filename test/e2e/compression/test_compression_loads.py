@@ -29,6 +29,7 @@ def restart(server, **changes):
     return client
 
 
+@pytest.mark.axes("source")
 @pytest.mark.parametrize("source", ["rdb", "aof", pytest.param("rewritten-aof", marks=pytest.mark.slow)])
 def test_a_file_of_more_than_maxmemory_is_loaded(new_server, source):
     server = new_server(shards=2, args=CACHE | {"appendonly": "no" if source == "rdb" else "yes", "auto-aof-rewrite-percentage": 0})
@@ -122,6 +123,7 @@ def test_a_server_without_compression_loads_the_snapshot(new_server):
     assert stat(client, "compression_values") == 0 and has(client, records(TRAINED))
 
 
+@pytest.mark.axes("way")
 @pytest.mark.parametrize("way", ["stream", "swapdb", *(pytest.param(way, marks=pytest.mark.slow) for way in ("disabled", "on-empty-db"))])
 def test_a_replica_holds_what_its_primary_does(new_server, way):
     """`way` is the stream of commands, or repl-diskless-load for a full sync."""
@@ -139,6 +141,7 @@ def test_a_replica_holds_what_its_primary_does(new_server, way):
     assert_complete_and_bounded(replica, peak=2 * LIMIT)
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", pytest.param("noeviction", marks=pytest.mark.slow)])
 def test_a_slot_of_more_than_maxmemory_is_imported(new_server, policy):
     """An import consists of writes, which do not wait for a training. On a busy machine, they would fill so small a limit

@@ -69,6 +69,7 @@ def assert_no_harm(client, may_block=False):
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0)
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("shards, policy, value", [(1, "noeviction", NOISE), (4, "allkeys-lru", NOISE), (64, "allkeys-lru", NOISE),
                                                    (4, "noeviction", NOISE[:100] * 1000)], ids=["1", "4", "64", "compressed"])
 def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, policy, value):
@@ -95,6 +96,7 @@ WIDE_READS = {
 }
 
 
+@pytest.mark.axes("form", "policy")
 @pytest.mark.slow
 @pytest.mark.parametrize("form, policy", zip(WIDE_READS, itertools.cycle(["allkeys-lru", "noeviction"])))
 def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_other(start, form, policy):

@@ -78,6 +78,7 @@ def test_the_buffers_of_64_shards_take_little_resident_memory(start):
         run(server.client(), (("SET", f"k{i}", NOISE[i:i + int(2 ** rng.uniform(10, 18.5))]) for i in range(2000)))
 
 
+@pytest.mark.axes("kind")
 @pytest.mark.parametrize("kind", COLLECTIONS)
 def test_a_large_collection_returns_as_it_was(start, kind):
     writes, read = COLLECTIONS[kind]
@@ -127,6 +128,7 @@ def test_a_large_collection_in_constant_use_stays_in_ram(start):
     assert client("LLEN", "queue") == 250
 
 
+@pytest.mark.axes("lists", "items")
 @pytest.mark.parametrize("lists, items", [(40, 30), (150, 5)])
 def test_passes_of_writes_over_large_collections_evict_nothing(start, lists, items):
     """Keys take over half of the RAM, so only moves keep them all. Under LFU, the lists rank as warmer than the keys."""
@@ -159,6 +161,7 @@ def test_replaying_changes_to_a_value_that_exceeds_the_ram_does_not_move_it_for_
     assert stat(client, "flash_hits") < 15 and client("LLEN", "queue") == 400
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
 def test_a_value_that_the_file_cannot_hold_wears_nothing(start, policy):
     client = start(policy, size="8mb", shards=1, ram="16mb").client()
@@ -203,6 +206,7 @@ def test_a_load_keeps_only_a_few_large_values_in_ram(start):
     assert stat(client, "used_memory_peak") < 20 * MB
 
 
+@pytest.mark.axes("source")
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["aof", "rdb", "primary"])
 def test_the_shards_do_not_all_load_a_large_value_at_once(start, source):

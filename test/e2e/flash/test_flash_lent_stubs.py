@@ -21,6 +21,7 @@ def client(request, flash_dir, new_server):
     return client
 
 
+@pytest.mark.axes("sort")
 @pytest.mark.parametrize("command", ["EXPIRE {} 1000", "EXISTS {}"])
 @pytest.mark.parametrize("sort", ["SORT", "SORT_RO"])
 def test_sort_reads_keys_that_the_other_commands_only_name(client, command, sort):

@@ -28,6 +28,7 @@ def run(client, commands, depth=50):
         assert {reply for reply in client.pipeline(*commands[i:i + depth]) if isinstance(reply, Error)} == set()
 
 
+@pytest.mark.axes("rows", "total_mb")
 @pytest.mark.parametrize("policy, rows, total_mb", [
     ("noeviction", [(50, 50), (2, 20_000)], 12),
     ("allkeys-lru", [(50, 50), (2, 20_000)], 12),
@@ -142,6 +143,7 @@ def test_large_reads_in_a_pipeline_neither_fail_nor_block(start):
     assert info_dict(client("INFO", "flash"))["flash_blocking_reads"] == "0"
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
 def test_an_index_over_more_documents_than_fit_into_ram_costs_no_key(flash_dir, new_server, policy):
     server = new_server(shards=2, args=flash_dir() | {"flash-size": "64mb", "maxmemory": "6mb", "maxmemory-policy": policy})
@@ -160,6 +162,7 @@ def test_an_index_over_more_documents_than_fit_into_ram_costs_no_key(flash_dir, 
         assert client("DBSIZE") == 800
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
 def test_indexed_documents_spill_from_among_many_small_keys(new_server, policy):
     """All keys stay, during writes and a load, as in Redis 8.8 with that much RAM."""

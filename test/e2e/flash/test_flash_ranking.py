@@ -49,6 +49,7 @@ def test_values_that_cannot_move_do_not_push_out_the_rest(start):
     assert 12_000 < client("DBSIZE") < 12_024
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-auto"])
 def test_unused_small_keys_leave_the_hot_values_a_share_of_ram(start, policy):
     client = start(policy).client()
@@ -134,6 +135,7 @@ def test_no_shard_evicts_at_the_end_of_a_load_while_another_can_move_values(new_
         assert client("DBSIZE") == 4000
 
 
+@pytest.mark.axes("load")
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 def test_a_replica_evicts_nothing_after_a_full_sync_while_the_file_has_room(new_server, load):
     """One shard has all the large values."""

@@ -199,6 +199,7 @@ def test_the_operators_snapshot_replaces_saved_data(new_server):
     assert start(server, is_warm=False)("DBSIZE") == 0
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["everysec", "always"])
 def test_the_aof_is_continued_without_a_replay(new_server, policy):
     server, client = filled(new_server, AOF | {"appendfsync": policy})

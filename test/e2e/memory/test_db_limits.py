@@ -298,6 +298,7 @@ def test_others_borrow_what_is_free_but_evict_no_key_of_a_limited_database(new_s
     assert [(stats["keys"], stats["evicted_keys"]) for db, stats in dbstats(other).items() if db] == [(7 * KEYS_PER_MIB, 0)] * 2
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
 def test_others_borrow_nothing_that_they_could_not_give_back(new_server, policy):
     _, other, cache, queue = start(new_server, policy=policy)
@@ -308,6 +309,7 @@ def test_others_borrow_nothing_that_they_could_not_give_back(new_server, policy)
     assert other("DEL", *(f"k{i}" for i in range(100))) == 100 and other("SET", "more", VALUE) == "OK"
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-lru", "noeviction"])
 def test_others_do_not_pay_for_what_a_lowered_limit_is_about_to_evict(new_server, policy):
     _, other, cache, queue = start(new_server, limits=[CACHE, 20 * MIB, "allkeys-lru", QUEUE, MIB, "noeviction"], policy=policy, maxmemory=28 * MIB)

@@ -31,6 +31,7 @@ def read_stat(client, name):
     return int(info_dict(client("INFO", "stats"))[name])
 
 
+@pytest.mark.axes("locker")
 @pytest.mark.parametrize("locker", LOCKERS)
 @pytest.mark.parametrize("stat, create", [
     ("expired_keys", "redis.call('set', KEYS[1], 1, 'px', 20)"),

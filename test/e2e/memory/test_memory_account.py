@@ -272,6 +272,7 @@ def aliases(count):
     return [word for i in range(count) for word in ("f", "AS", f"a{i}", "TAG")]
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("indexes, fields", [(1, 1024), (100, 1)])
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
 def test_a_document_that_does_not_fit_into_its_indexes_is_left_out(new_server, policy, indexes, fields):

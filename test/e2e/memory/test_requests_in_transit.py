@@ -22,6 +22,7 @@ def start_nearly_full(new_server, policy, client_count):
     return server, admin, clients
 
 
+@pytest.mark.axes("policy", "command", "client_count")
 @pytest.mark.parametrize("policy, command, client_count", [("allkeys-lru", "INFO", 200), ("noeviction", "INFO", 100), ("allkeys-lru", "INFO all", 50)])
 def test_many_clients_send_info_at_once(new_server, policy, command, client_count):
     """ioredis 5.11.1 sends INFO on each new connection. Redis 8.8.0 keeps all keys and accepts all writes with 2,000 such clients."""

@@ -5,6 +5,8 @@ import pytest
 from support.resp import encode
 from support.wait import wait_for_info
 
+pytestmark = pytest.mark.axes("own")
+
 MIB = 1 << 20
 KEYS = [f"k{n}" for n in range(8)]
 

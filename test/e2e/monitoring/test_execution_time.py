@@ -131,6 +131,7 @@ def test_arguments_of_a_split_command_are_truncated(node, admin):
                     b"... (14 more arguments)"]
 
 
+@pytest.mark.axes("node")
 def test_migrate_includes_the_transfer(node, admin, new_server):
     target = new_server()
     other = target.client()

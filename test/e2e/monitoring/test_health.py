@@ -72,6 +72,7 @@ def test_a_server_is_not_ready_during_its_final_snapshot(new_server, tmp_path):
     assert server.wait_for_exit() == 0
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [4, 16])
 def test_ping_and_replicated_writes_wait_for_a_script_on_another_shard(new_server, shard_count):
     """As in Redis 8.8, so that sentinels count from the script's start and a failover loses no later write."""
@@ -86,6 +87,7 @@ def test_ping_and_replicated_writes_wait_for_a_script_on_another_shard(new_serve
     server.kill()
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
 def test_a_busy_script_ends_all_reads_on_a_primary_with_replicas(new_server, shard_count):
     """As in Redis 8.8. Sentinels replace such a primary, and cannot tell it so: its keys would be stale for ever."""

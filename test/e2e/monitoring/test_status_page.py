@@ -323,6 +323,7 @@ def test_each_incident_is_named_until_it_ends(new_server):
         wait_until(lambda: not remedy or problems(server) == [])
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.slow
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
 def test_samples_are_kept_without_a_viewer_and_hold_no_data(new_server, shard_count):
@@ -363,6 +364,7 @@ def test_resetting_the_statistics_makes_no_spike(new_server):
     assert total(server, lambda sample: sample["errors"]) == total(server, lambda sample: sum(sample["codes"].values())) == 100
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.slow
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
 def test_invented_error_codes_do_not_crowd_out_the_servers_own(new_server, shard_count):

@@ -47,6 +47,7 @@ def test_a_rewritten_aof_restores_the_same_data(new_server, seed):
     assert server.client()("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 def test_killed_at_any_step_of_a_rewrite(new_server, seed, policy):
     rng = random.Random(seed)

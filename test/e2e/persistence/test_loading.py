@@ -65,6 +65,7 @@ def stopped(request, new_server):
     return server, after
 
 
+@pytest.mark.axes("stopped")
 def test_clients_get_replies_during_loading(stopped):
     server, shards = stopped
     for _ in range(ATTEMPTS):

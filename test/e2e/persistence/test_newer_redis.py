@@ -136,6 +136,7 @@ def test_an_aof_and_what_it_is_converted_to(new_server, tmp_path):
         server.terminate()
 
 
+@pytest.mark.axes("load")
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 def test_a_primary_and_the_aof_of_its_replica(new_server, load):
     server = new_server(shards=3, args={"repl-diskless-load": load, "appendonly": "yes"})

@@ -70,6 +70,7 @@ def test_writes_confirmed_by_waitaof_are_durable(new_server, policy):
     assert server.client()("EXISTS", "count", *keys[::2]) == 21
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
 def test_waitaof_waits_for_an_aof_that_was_just_enabled_again(new_server, shard_count):
     """As in Redis 8.8."""

@@ -178,6 +178,7 @@ def test_a_chained_replica_continues_in_the_selected_database(node, fake):
 
 # ---- faults ----
 
+@pytest.mark.axes("mode")
 @pytest.mark.parametrize("mode", ["disabled", "swapdb"])
 def test_a_bad_transfer_keeps_the_old_data(node, fake, mode):
     replica = node(repl_diskless_load=mode, appendonly="yes")
@@ -439,6 +440,7 @@ def test_one_fsync_confirms_a_write_that_has_followed_an_unconfirmed_one(node, f
     assert fsynced == ["FACK", str(fake.offset)]
 
 
+@pytest.mark.axes("mode")
 @pytest.mark.parametrize("mode", ["on-empty-db", "flushdb"])
 @pytest.mark.parametrize("before, after", [("no", "yes"), ("yes", "no")])
 def test_appendonly_can_change_while_a_full_sync_loads(node, fake, mode, before, after):
@@ -673,6 +675,7 @@ def test_promotion_inside_exec_with_commands_in_flight(node, fake, shards):
     assert (info(replica, "master_replid2"), info(replica, "sync_full")) == (REPLID, "1")
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", PEERS)
 def test_the_commands_of_the_migration_guide(node, peer):
     old, new = node(peer), node()

@@ -66,6 +66,7 @@ WRITES = {
 READS = {"GET a": b"1", "MGET old a": [b"1", b"1"], "EVAL_RO return(redis.call('get','a')) 0": b"1", "KEYS a": [b"a"]}
 
 
+@pytest.mark.axes("appendonly")
 @SHARD_COUNTS
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_a_write_and_the_reads_that_saw_it_wait_for_the_acknowledgement(new_server, shards, appendonly):
@@ -194,6 +195,7 @@ def test_each_command_of_a_held_pipeline_gets_one_reply(new_server, is_acknowled
     assert writer("PING") == "PONG"
 
 
+@pytest.mark.axes("appendonly")
 @SHARD_COUNTS
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_without_replicas_writes_are_refused_and_reads_of_acknowledged_data_continue(new_server, shards, appendonly):

@@ -145,6 +145,7 @@ def test_persistence_continues_after_a_load_has_failed(node, fake, remedy):
     assert replica.server.start().client().do("KEYS *") == [b"b"]
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_a_manual_cluster_failover_does_not_promote_an_emptied_replica(new_server, fake, shard_count):
     """Redis 8.8 exits when it cannot load the file."""
@@ -168,6 +169,7 @@ def test_a_manual_cluster_failover_does_not_promote_an_emptied_replica(new_serve
 
 # ---- the snapshot ----
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("peer, shard_count", [*[(None, count) for count in SHARD_COUNTS], *[(peer, 4) for peer in PEERS]])
 def test_the_received_snapshot_is_kept_with_its_position(node, peer, shard_count):
     """As in Redis 8.8, a replica that crashes after a full sync has its data, and continues with a partial resync."""
@@ -195,6 +197,7 @@ def test_keys_that_expired_in_the_kept_snapshot_are_deleted_through_the_stream(n
     wait_until(lambda: int(info(promoted, "master_repl_offset")) > offset)
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", PEERS)
 def test_a_stock_server_continues_from_the_kept_snapshot(node, fake, peer):
     replica, stock = node(), node(peer)
@@ -271,6 +274,7 @@ def test_a_crash_during_a_full_sync_restores_the_old_or_the_new_data(node, persi
 
 # ---- what clients see ----
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count, mode", [(1, "disabled"), (4, "disabled"), (16, "disabled"), (4, "flushdb"), (4, "swapdb")])
 def test_a_small_full_sync_causes_no_loading_reply(node, fake, shard_count, mode):
     """Redis 8.8 answers no client while it loads less than loading-process-events-interval-bytes."""
@@ -298,6 +302,7 @@ def test_readers_see_the_old_data_loading_or_the_new_data(node, long):
 
 # ---- failed commands ----
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_a_replica_resynchronizes_after_a_failed_command(node, shard_count):
     """Redis 8.8 skips the RENAME and continues, without the key."""

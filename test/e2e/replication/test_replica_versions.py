@@ -26,6 +26,7 @@ def attach_tool(server):
     return RawReplica(server, announces=("listening-port", 0))
 
 
+@pytest.mark.axes("primary")
 def test_a_sync_tool_gets_everything_in_the_oldest_file_that_holds_it(primary):
     client, early = primary.client(), attach_tool(primary)
     client.do(FIELD_TTL)
@@ -46,6 +47,7 @@ def test_the_setting_limits_a_sync_tool_but_not_a_backup(new_server, tmp_path):
     assert (tmp_path / "dump.rdb").read_bytes()[:9] == b"REDIS0014"
 
 
+@pytest.mark.axes("primary")
 @needs_redis_8
 def test_a_new_redis_8_without_the_rdb_channel_syncs_and_resumes(primary, new_server):
     client = primary.client()

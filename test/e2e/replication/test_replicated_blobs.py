@@ -28,6 +28,7 @@ def write_and_change(primary, rng):
     assert not any(isinstance(reply, Error) for reply in primary.pipeline(*commands))
 
 
+@pytest.mark.axes("layout")
 @pytest.mark.parametrize("layout", [(1, 1), (4, 3)])
 def test_changes_in_place_do_not_reach_the_stream(node, layout, seed):
     """The first replica is suspended, so the values wait in the primary. The last one reads the merged stream."""

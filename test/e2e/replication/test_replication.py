@@ -128,6 +128,7 @@ def test_evicted_keys_are_deleted_on_the_replica(primary, new_server):
 
 # ---- order ----
 
+@pytest.mark.axes("count")
 @pytest.mark.parametrize("count", [1, 4, 16])
 def test_replica_reads_see_a_prefix_of_the_writes(new_server, count, seed, long):
     """Increments go round a ring of keys, in pipelines of random length that alternate between connections."""

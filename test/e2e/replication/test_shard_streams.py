@@ -130,6 +130,7 @@ def stuck_shard(primary, where):
     return {"first": 0, "link": link, "other": max(1, (link + 1) % primary.server.shards)}[where]
 
 
+@pytest.mark.axes("layout", "where")
 @pytest.mark.parametrize("layout, where", [((1, 4), "first"), ((4, 4), "first"), ((4, 1), "link"), ((4, 3), "other"), ((16, 4), "link")])
 def test_a_kill_during_a_script_loses_nothing(node, layout, where):
     primary = node(layout[0])
@@ -151,6 +152,7 @@ def send_long_read(client, key):
     client.send("ZUNION", 20000, *[key] * 20000)
 
 
+@pytest.mark.axes("layout", "where")
 @pytest.mark.parametrize("layout, where", [((4, 4), "first"), ((4, 1), "link"), ((16, 3), "other")])
 def test_other_shards_acknowledge_and_replicate_during_a_long_command(node, layout, where):
     primary = node(layout[0], visiting="no", move_clients="no")
@@ -182,6 +184,7 @@ def test_a_write_that_travels_with_an_incomplete_cross_shard_write_is_not_acknow
     assert_none_lost(replica, [KEYS[2]], [count])
 
 
+@pytest.mark.axes("layout")
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.parametrize("clients", [1, 8])
 def test_a_kill_right_after_a_reply_loses_nothing(node, layout, clients, long, seed):
@@ -334,6 +337,7 @@ def test_a_partial_resync_takes_from_the_unapplied_writes_only_what_it_brings(pr
     assert counts_of(replica, KEYS) == counts
 
 
+@pytest.mark.axes("persistence")
 @pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"save": "900 1"}], ids=["aof", "rdb"])
 @pytest.mark.parametrize("role", ["primary", "replica"])
 @pytest.mark.parametrize("is_link_up", [False, True])
@@ -664,6 +668,7 @@ def test_a_tool_gets_the_standard_stream_beside_a_replica_with_streams(node):
             assert [line for line in tool.writes(primary) if line != "SELECT 0"] == [f"SET {key} 1" for key in KEYS]
 
 
+@pytest.mark.axes("persistence")
 @pytest.mark.parametrize("side", [0, 1])
 @pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"save": "3600 1"}], ids=["aof", "rdb"])
 def test_a_clean_restart_with_another_shard_count_resumes(node, side, persistence, seed):
@@ -733,6 +738,7 @@ def test_a_manual_cluster_failover_loses_nothing(new_server):
 
 # ---- readers of a replica ----
 
+@pytest.mark.axes("layout")
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_messages_and_monitor_keep_their_order(node, layout):
     primary = node(layout[0])

@@ -94,6 +94,7 @@ def assert_old_data(replica):
     assert replica.do("KEYS *") == [b"a"]
 
 
+@pytest.mark.axes("replica_shards")
 @pytest.mark.parametrize("shards, replica_shards", [(1, 4), (4, 16), (16, 3)])
 def test_the_streams_share_the_snapshot_and_the_replica_keeps_it(node, shards, replica_shards):
     primary, replica = new_primary(node, shards), new_replica(node, shards=replica_shards)
@@ -120,6 +121,7 @@ def test_the_streams_share_the_snapshot_of_a_replica_without_a_file(node, mode, 
     assert replica("FCALL", "f", 0) != 0 and files(replica) == []
 
 
+@pytest.mark.axes("mode")
 @pytest.mark.parametrize("mode", ["disabled", "flushdb"])
 @pytest.mark.parametrize("keys", [0, 3, 500])
 def test_a_small_snapshot_on_one_stream_is_loaded_beside_the_old_data(node, mode, keys):
@@ -202,6 +204,7 @@ def test_the_blocks_travel_over_tls(new_server):
     assert PER_SHARD in servers[0].log()
 
 
+@pytest.mark.axes("mode")
 @pytest.mark.parametrize("mode", ["disabled", "swapdb"])
 def test_the_death_of_the_primary_leaves_the_old_data(node, mode):
     primary, replica = new_primary(node, keys=30000), new_replica(node, repl_diskless_load=mode)
@@ -268,6 +271,7 @@ def change_range(offset, size):
     return lambda number, data: re.sub(rb"\$(\d+) (\d+) (\d+)\r\n", replace, data) if number == 0 else data
 
 
+@pytest.mark.axes("mode")
 @pytest.mark.parametrize("change, reason", [
     (change_range(1, 0), "outside their range"), (change_range(0, -1), "outside their range"),
     (change_range(1 << 40, 0), "expected the range"), (change_range(0, 1), "no block within repl-timeout"),

@@ -287,6 +287,7 @@ def assert_writes_continue(client, key):
         wait_until(lambda: client("SET", key, "1") == Status("OK"))  # BUSY while a shard is starved of CPU
 
 
+@pytest.mark.axes("before")
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 @pytest.mark.parametrize("text", ["", "redis.call('set', KEYS[1], 1) "], ids=["reads", "writes"])
 @pytest.mark.parametrize("before", [0, 100], ids=["new", "known"])  # another shard's thread runs a script only if it was fast before

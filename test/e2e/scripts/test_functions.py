@@ -60,6 +60,7 @@ def test_undeclared_keys_are_accessible(server):
     assert client.pipeline(*[("FCALL", "sum", "1", "first", "other")] * 3, ("GET", "first")) == [40, 50, 60, b"6"]
 
 
+@pytest.mark.axes("before", "after")
 @pytest.mark.parametrize("before, after", [(1, 1), (2, 2), (3, 2)])
 def test_libraries_survive_a_restart(new_server, before, after):
     server = new_server(shards=before, args={"appendonly": "yes", "appendfsync": "always"})

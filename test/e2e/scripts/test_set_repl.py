@@ -6,6 +6,8 @@ from support.replication import DEBUG, RawReplica
 from support.resp import Error
 from support.wait import let_time_pass
 
+pytestmark = pytest.mark.axes("primary")
+
 KEYS = list("abcdefgh")
 AOF, REPLICA = 1, 2
 # Writes each key of ARGV under the setting, between two ordinary writes.

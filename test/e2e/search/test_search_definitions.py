@@ -458,6 +458,7 @@ def test_a_temporary_index_expires_on_all_nodes(new_server):
     wait_until(lambda: leader.server.log().count("its keys are kept") == 2)
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [REDIS, *NEWER_PEERS])
 def test_a_stock_primary_with_slots_prevents_changes(new_server, peer):
     a, b, stock = create_cluster(new_server, [None, None, peer])

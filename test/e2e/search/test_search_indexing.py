@@ -118,6 +118,7 @@ def test_a_held_writer_goes_on_when_its_index_is_dropped(new_server):
     assert writer("DBSIZE") == 0
 
 
+@pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_replica_holds_its_stream_and_catches_up(new_server, streams):
     node = new_server(shards=2, args=ARGS | {"repl-shard-streams": streams})

@@ -305,6 +305,7 @@ def test_a_silent_node_gives_an_error_and_delays_no_shutdown(new_server):
         other.server.process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [REDIS, *NEWER_PEERS], ids=lambda path: Path(path).parts[-3])
 def test_a_stock_primary_is_named(new_server, peer):
     ours, theirs = create_cluster(new_server, [None, peer])

@@ -14,6 +14,8 @@ from support.server import program_under_test
 from support.shard_ports import start_with_shard_ports
 from support.wait import wait_for_info, wait_until
 
+pytestmark = pytest.mark.axes("node")
+
 ARGS = DEBUG | {"search-timeout": 0, "hz": 100, "repl-diskless-sync-delay": 0, "save": ""}
 CREATE = "FT.CREATE i PREFIX 3 a: b: slow: SCHEMA n NUMERIC SORTABLE tag TAG text TEXT"
 COUNT = ("FT.SEARCH", "i", "*", "LIMIT", 0, 0)

@@ -61,6 +61,7 @@ def test_a_snapshot_has_the_marks_of_its_point_in_time(new_server, changes):
     check_and_drop(client)
 
 
+@pytest.mark.axes("load")
 @pytest.mark.smoke
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 def test_a_full_sync(new_server, load):

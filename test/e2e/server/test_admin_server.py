@@ -174,6 +174,7 @@ def test_shutdown_errors(client, args, error):
     assert client("PING") == Status("PONG")
 
 
+@pytest.mark.axes("fsync")
 @pytest.mark.parametrize("fsync", ("everysec", "no", "always"))
 @pytest.mark.parametrize("shards", (1, 2, 7))
 def test_shutdown_leaves_a_complete_aof(new_server, shards, fsync):

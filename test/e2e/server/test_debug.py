@@ -99,6 +99,7 @@ def test_reload_is_rejected_inside_a_transaction(aof_server):
     assert aof_server.client()("GET", "k") == b"v"
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ("always", "everysec", "no"))
 def test_loadaof_restores_the_same_data(aof_server, policy):
     client = aof_server.client()

@@ -297,6 +297,7 @@ def test_clients_wait_in_the_backlog_when_descriptors_run_out(new_server, backen
     assert server.log_since_start().count("Accepting client connection") == 1
 
 
+@pytest.mark.axes("shard_count")
 @pytest.mark.skipif(tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 15), reason="needs Linux 6.15")
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
 def test_idle_shards_do_not_count_as_waiting_for_a_disk(new_server, shard_count):

@@ -106,6 +106,7 @@ def test_an_invalidation_directly_follows_the_reply_to_the_write(server):
     assert stream(client, *(f"SET {key} 1" for key in (C, A, D, B))) == [part for key in (C, A, D, B) for part in ("OK", invalidate(key))]
 
 
+@pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 @pytest.mark.parametrize("shards", [1, 4])
 def test_a_command_may_block_behind_a_push(new_server, shards, appendonly):

@@ -6,6 +6,8 @@ from support.data_types import run
 from support.replication import DEBUG, info
 from support.wait import wait_for_info, wait_until
 
+pytestmark = pytest.mark.axes("node")
+
 
 @pytest.fixture(params=[1, 4])
 def node(request, new_server):

@@ -78,6 +78,7 @@ def properties(client, key):
 ARGS = {"enable-debug-command": "yes", "appendonly": "yes"}
 
 
+@pytest.mark.axes("later")
 @pytest.mark.parametrize("shards, later", [(1, 3), (3, 2), (4, 4)])
 def test_keys_of_all_types_survive_a_rename_and_a_restart(new_server, shards, later):
     server = new_server(shards=shards, args=ARGS)

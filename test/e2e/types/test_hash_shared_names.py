@@ -59,6 +59,7 @@ def test_names_are_shared_however_a_hash_is_written(new_server, shards):
     assert client("DEBUG", "DIGEST-VALUE", KEYS[-1]) == digest
 
 
+@pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_names_are_shared_after_a_restart_and_a_full_sync(new_server, appendonly):
     server = new_server(shards=4, args={"appendonly": appendonly})

@@ -117,6 +117,7 @@ def test_the_modules_need_no_quotes_in_a_file(new_server, tmp_path):
     assert client.do("CONFIG GET repl-redis-modules")[1] == b"vectorset bf ReJSON"
 
 
+@pytest.mark.axes("shard_streams")
 @pytest.mark.parametrize("shard_streams", ["yes", "no"])
 def test_a_chained_replica_gets_the_type_only_if_its_own_primary_lists_the_module(toy, new_server, shard_streams):
     client = toy.client()

@@ -46,6 +46,7 @@ def stat(client, section, name):
     return info_dict(client("INFO", section))[name]
 
 
+@pytest.mark.axes("sharded")
 def test_count_is_used_up_across_shards(sharded):
     assert sharded("SCAN", 0, "COUNT", 1) == [b"0", []]
     keys = fill(sharded, 3)

@@ -93,6 +93,7 @@ def test_only_a_write_that_closes_a_remote_bucket_is_retried(new_server):
     assert closing.stopped == set() and closing.txns > 0
 
 
+@pytest.mark.axes("dest")
 @pytest.mark.parametrize("before, queued", [([], []), ([f"WATCH {FAR}"], []), ([], ["PING"]), ([], [f"TS.ADD {OTHER} * 1"]), ([], ["PUBLISH news 1"])],
                          ids=["alone", "watch", "ping", "local rule", "publish"])  # fmt: skip
 @pytest.mark.parametrize("dest", [FAR, NEAR], ids=["far", "near"])
@@ -109,6 +110,7 @@ def test_a_transaction_borrows_its_destinations(new_server, dest, before, queued
     assert [(time, float(value)) for time, value in client("TS.RANGE", dest, "-", "+")] == [(time, 4) for time in range(0, 40, 10)]
 
 
+@pytest.mark.axes("shard_streams")
 @pytest.mark.parametrize("shard_streams", ["yes", "no"])
 def test_any_number_of_shards_a_replica_and_the_aof_agree(new_server, seed, shard_streams):
     server = new_server(shards=SHARDS, args=AOF | {"repl-shard-streams": shard_streams})
@@ -349,6 +351,7 @@ def test_the_policy_is_set_together_with_other_directives_from_any_shard(new_ser
     assert info_dict(client("INFO", "commandstats"))["cmdstat_config|set"].startswith(f"calls={2 * SHARDS},")
 
 
+@pytest.mark.axes("shard_streams")
 @pytest.mark.parametrize("shard_streams", ["yes", "no"])
 def test_a_replica_drops_the_stale_link_that_a_refused_command_has_removed(new_server, shard_streams):
     """The link would be valid again once its other end has returned."""

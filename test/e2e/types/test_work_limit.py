@@ -10,6 +10,8 @@ from support.memory import growth_below
 from support.resp import info_dict
 from support.wait import wait_until
 
+pytestmark = pytest.mark.axes("private")
+
 WORK_LIMIT = "ERR the command needs too much work; split it, or raise command-work-limit"
 COPIES = 100001  # each case would take minutes if a repetition cost the size of its value
 
