@@ -188,6 +188,7 @@ struct ticket_run {
     struct buf texts[SHARDS];
     size_t ends[SHARDS][2 * TICKET_WRITES + 2];
     unsigned frames[SHARDS];
+    unsigned second_marker[SHARDS]; /* its frame; 0: none */
     bool is_always;
 };
 
@@ -225,7 +226,8 @@ static void run_check(struct ticket_run *run, const struct fixture *fixture, con
     }
     cr_assert_eq(cut_files(fixture, SHARDS, tails, &bad, why, sizeof why), ERR_OK, "%s", why);
     for (unsigned k = 0; k < SHARDS; k++) {
-        cr_assert_eq(tails[k].seq, wanted[k], "segment %u", k);
+        bool ends_with_marker = tails[k].seq == run->second_marker[k]; /* which may be kept or not */
+        cr_assert_eq(tails[k].seq - ends_with_marker, wanted[k], "segment %u", k);
         aof_cut_tail_deinit(&tails[k]);
     }
 }
@@ -239,7 +241,7 @@ Test(aof_cut, a_copy_ends_before_the_first_missing_write) {
         struct ticket_run run;
         unsigned present[SHARDS], wanted[SHARDS];
         uint64_t copied_at[SHARDS];
-        bool has_marker[SHARDS] = {}, has_gap = false;
+        bool has_gap = false;
         rng_init(&rng, seed);
         run_begin(&run, seed % 2 == 0);
         uint64_t marker_at = rng_below(&rng, TICKET_WRITES);
@@ -249,9 +251,9 @@ Test(aof_cut, a_copy_ends_before_the_first_missing_write) {
         }
         for (unsigned now = 0; now < TICKET_WRITES; now++) {
             unsigned k = (unsigned)rng_below(&rng, SHARDS);
-            if (now >= marker_at && !has_marker[k]) {
+            if (now >= marker_at && run.second_marker[k] == 0) {
                 run_put_marker(&run, k, 2);
-                has_marker[k] = true;
+                run.second_marker[k] = run.frames[k];
             }
             run_put(&run, k, (struct segment_frame){.kind = SEGMENT_EFFECTS});
             run.durable_ticket = run.ticket;
