@@ -4,7 +4,10 @@
     bench/compare/database_limits.py --server basalt --write
     bench/compare/database_limits.py --server basalt --only flood --shards 4 --control
 
-The clients have the last CPU, and the server the others. Each part is saved on its own."""
+The clients have the last CPU, and the server the others. Each part is saved on its own.
+
+Instructions are counted in a database that is not full. Under valgrind the server is dozens of times slower, so its
+periodic work weighs that much more. With 64 shards, that is most of the difference."""
 
 import concurrent.futures
 import contextlib

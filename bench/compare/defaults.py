@@ -5,7 +5,9 @@
     bench/compare/defaults.py --server 'Valkey, 2 I/O threads=PATH --io-threads 2' --server memcached --server basalt
 
 Every process may use all CPUs, and Basalt has one shard for each. memtier_benchmark has its default of 4 threads with 50 connections each.
-Rounds are interleaved. The last server's figure is divided by each other's in every round; a ratio is the median of those."""
+Rounds are interleaved. The last server's figure is divided by each other's in every round; a ratio is the median of those.
+
+Valkey's I/O threads poll for work and are meant for cores of their own, so this is not their best case."""
 
 import contextlib
 import os

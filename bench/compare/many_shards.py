@@ -7,7 +7,10 @@ The method is that of memtier.py, with 64 connections and 100,000 keys of 32 B. 
 own arguments say otherwise. On one core no cache line moves, but the shards' threads share its caches and switch
 contexts, which they would not do on cores of their own. Needs memtier_benchmark on PATH.
 
-Each ratio divides the last server by another one, and is the median of the rounds' ratios."""
+Each ratio divides the last server by another one, and is the median of the rounds' ratios.
+
+With 16 shards, each has only four connections, so its thread wakes for every two or three commands, and its batches are
+small. Each shard that a command involves adds a visit, a lock and a reply."""
 
 import hashlib
 import pathlib

@@ -6,7 +6,10 @@
 
 A switch is a directive, or a name of core/base/optimization.h. For the latter, the script builds the server or the model in build/switches.
 Every figure is a cost, and the gain is the cost without the mechanism divided by the cost with it: the median over interleaved rounds.
-With --only and --write, the other rows stay as they were saved, and the data names their run."""
+With --only and --write, the other rows stay as they were saved, and the data names their run.
+
+The script for key-placement-prefixes has predictable names. One whose names come from data, as BullMQ's do, gains
+more."""
 
 import contextlib
 import functools

@@ -6,7 +6,10 @@
 Each server runs on CPU 0, memtier_benchmark on CPU 1. Basalt runs once for each of --shards, with all shards on that CPU. Every case starts new servers; rounds are
 interleaved and the results are medians. Server CPU time covers the whole run, including connection setup; the table
 also shows the share of it that was spent in the kernel. Memory is the growth of the resident set per key.
-The ratios divide each Basalt by the best of the other servers."""
+The ratios divide each Basalt by the best of the other servers.
+
+memcached is Debian's, with one worker thread and its text protocol. Its pipelined GETs cost much more than its SETs,
+mostly in the kernel."""
 
 import contextlib
 import pathlib

@@ -6,7 +6,10 @@
 
 Redis runs only beside the streams. With --alone, each load also runs alone on Basalt, with the default turns and with turns of a second. The table
 gives the ratios of their throughput and CPU time. Figures are medians over the rounds. It takes about five minutes.
-With fewer CPUs than shards, a wait includes the time for which the kernel runs another shard in place of the GET's."""
+With fewer CPUs than shards, a wait includes the time for which the kernel runs another shard in place of the GET's.
+
+Ten streams keep fewer shards busy than with long turns: each has only a limited amount of work in flight, and all use
+the same shard at the same time. The time of one load can vary by half from run to run."""
 
 import concurrent.futures
 import os

@@ -10,7 +10,9 @@ the same keys and no index. Queries return their first ten documents, and KNN it
 For KNN, the first server gets the smallest EF_RUNTIME that has a recall of 0.95, and the others the smallest that equals its recall.
 
 The part `groups` aggregates all documents. The part `cluster` needs only Basalt: it compares the CPU time of three primaries
-together with that of a standalone server. All four share one core. In both parts the whole replies must be equal."""
+together with that of a standalone server. All four share one core. In both parts the whole replies must be equal.
+
+Each other primary costs one call, or two if the query has scores, so short queries lose the most in a cluster."""
 
 import contextlib
 import itertools

@@ -4,7 +4,10 @@
 Basalt runs with min-replicas-to-ack 1, which other servers lack. test/support/sync_failover.py describes the groups, the faults and the
 clients. The run fails if a failover does not converge, or if Basalt loses a write or the history checker rejects its history.
 Under Sentinel, the primary is also stopped with SIGTERM; those stops are reported apart from the faults.
-Groups are mostly idle, so all run at the same time."""
+Groups are mostly idle, so all run at the same time.
+
+A downtime ends when a client has an acknowledged write from the successor. It consists mostly of timeouts and fsyncs,
+but grows if the CPUs are saturated."""
 
 import itertools
 import pathlib

@@ -4,7 +4,11 @@
     bench/compare/undeclared_keys.py --server 'Redis 8.8=PATH' --server basalt --write
 
 The first server must be Redis, and the last is the one that is compared. A server has CPU 0 and default settings. The client has CPU 1,
-and keeps one call in flight on each of 8 connections. CPU times are the medians of interleaved rounds. Runs and stops are counted over all rounds, from the server's start."""
+and keeps one call in flight on each of 8 connections. CPU times are the medians of interleaved rounds. Runs and stops are counted over all rounds, from the server's start.
+
+Names that follow from the arguments are predicted, so only the script with a counter keeps borrowing. A borrower runs
+only on its connection's thread. So where all calls share a key, each hand-over costs a switch between threads on the
+one core."""
 
 import contextlib
 import os

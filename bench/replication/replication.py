@@ -7,7 +7,10 @@ A full sync lasts from REPLICAOF until a new replica's link is up; the primary i
 primary's main process above its RSS before the first sync, so it omits Redis's forked child. The SETs (50 connections)
 go to a second pair; their generator shares the replica's CPU. The delay from a write's reply to its arrival in the
 standard stream is the time in which a crash loses it there. Rounds alternate between the servers. For Basalt, a pair with
---shards shards each also reports the CPU time of its busiest thread over the mean of its shards, under memtier_benchmark with four connections per shard and pipeline 64."""
+--shards shards each also reports the CPU time of its busiest thread over the mean of its shards, under memtier_benchmark with four connections per shard and pipeline 64.
+
+Shard 0 does more than the others, because it has the link and the backlog, and starts each round. With `visiting no`,
+each shard's thread does all of that shard's work."""
 
 import collections
 import contextlib

@@ -13,7 +13,10 @@ workload: more new keys and fewer expired ones than in the suite's runs of minut
 
 A ratio above --repeat-above gets more rounds, and is reported as their median. The geometric means leave these rounds
 out, because repeating only high ratios would lower them. A workload has no ratio if a server replies with an error, if
-the numbers of keys or the hit rates differ, or if it needs another topology, another tool or a downloaded data set."""
+the numbers of keys or the hit rates differ, or if it needs another topology, another tool or a downloaded data set.
+
+Most JSON workloads fail on Basalt too, because they first read a key that the scaled data lacks. Most workloads have no
+pipeline, or a short one, so they spend most of their time in the kernel."""
 
 import contextlib
 import hashlib

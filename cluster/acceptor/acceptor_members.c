@@ -16,7 +16,9 @@
  *
  * Until the first membership, a failover is Redis's, but waits for all replicas to answer, and a sentinel that has
  * restarted waits for the primary. A group that has had the setting before refuses writes during that time. When the
- * setting goes to 0, the commands that wait for a replica finish normally. */
+ * setting goes to 0, the commands that wait for a replica finish normally.
+ *
+ * A forced term waits for a majority too (I11), because its node cannot tell who has heard of its `needed`. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "core/base/num.h"
 

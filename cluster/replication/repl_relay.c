@@ -3,7 +3,10 @@
  * repl-feature-level refuses only the clients' writes that these rules find, and never BLESS CLEAR or SPERSIST. COPY
  * and SMOVE still take existing marks and member TTLs to other keys. What a node gets from its files, its primary or an
  * atomic slot migration is not checked. MIGRATE to a node with that setting drops the mark of BLESS, and fails for a
- * set with TTLs. */
+ * set with TTLs.
+ *
+ * A primary cannot know whether a disconnected replica will return, so the operator can pin the level with
+ * repl-feature-level. */
 #include "cluster/replication/repl_relay.h"
 
 #include "core/base/num.h"

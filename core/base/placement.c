@@ -1,5 +1,8 @@
 /* placement.c: matches keys against the patterns of key-placement-prefixes. There is no backtracking, so a pattern
- * costs at most one pass over the key. */
+ * costs at most one pass over the key.
+ *
+ * PLACEMENT_STRIPED spreads every range of slots evenly. But a cluster node with N shards that owns only every Nth slot
+ * uses one shard. */
 #include "core/base/placement.h"
 
 const char *placement_check_prefixes(const char *prefixes) {

@@ -8,7 +8,10 @@
  * Prefetching all long values at once would thrash the cache, so each lookup prefetches the value four lookups
  * ahead.
  *
- * GCC removes calls to functions that only prefetch, so all code must use prefetch_line. */
+ * GCC removes calls to functions that only prefetch, so all code must use prefetch_line.
+ *
+ * A command that prefetches its own keys hashes each of them twice. Keys that are lent, or used in a global
+ * transaction, are not prefetched. */
 #include "core/keyspace/keyspace_internal.h"
 
 #include "core/base/mem.h"

@@ -22,7 +22,9 @@
  *
  * A listpack with field TTLs is sorted by expiry, so changes field by field would take quadratic time. The finder of
  * listpack.h cannot help, because removing or moving a row ends its use. A table for every hash with TTLs, as in
- * Valkey, would take more memory, and lose the order of Redis's listpackex. */
+ * Valkey, would take more memory, and lose the order of Redis's listpackex.
+ *
+ * Loading a listpack whose fields all have different expiries takes one pass for each (I1). */
 #include "core/value/hash_batch.h"
 
 #include "core/base/mem.h"

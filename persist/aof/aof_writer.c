@@ -21,7 +21,11 @@
  * already give the device parallel work.
  *
  * Preallocation writes zeros, because an fsync in a range from fallocate saves much less. Concurrent fsyncs of one
- * segment would complicate the handling of errors. */
+ * segment would complicate the handling of errors.
+ *
+ * A mapped segment would report disk errors as signals, and O_DIRECT mixes badly with the buffered writes of everysec
+ * and no. Giving the I/O thread the CPU sooner, by yielding or by submitting fewer sends at a time, helps writes
+ * little, or at the cost of mixed workloads. */
 #include "persist/aof/aof_writer.h"
 
 #include "core/base/mem.h"

@@ -5,7 +5,9 @@
  * Non-temporal stores gain nothing once they have the fence that other threads need. The union of intsets has no
  * kernel, because that needs a sorting network for each width.
  *
- * The NEON version is tested under QEMU, and its speed has not been measured. */
+ * The NEON version is tested under QEMU, and its speed has not been measured.
+ *
+ * There are no kernels for AVX-512 or SVE, which the tests could not run. */
 #include "core/base/simd.h"
 
 #include "core/base/min_max.h"

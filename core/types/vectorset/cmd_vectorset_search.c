@@ -7,7 +7,9 @@
  * VADD, VREM and VSETATTR wait for the search, unless other commands need the key too; all others go first. The search
  * ignores added elements, but starts again once the set has grown by an eighth. A shutdown or the end of its connection
  * cancels it, except with NOTHREAD. It is exact if the set has at most EF elements. With BIN, a score is the share of
- * components with equal signs. EPSILON e keeps the scores of at least 1 - e. */
+ * components with equal signs. EPSILON e keeps the scores of at least 1 - e.
+ *
+ * Versions come from a counter, because a retried script would draw the same random numbers again. */
 #include "core/base/min_max.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"

@@ -1,5 +1,7 @@
 /* gossip_pubsub.c: carries published messages between the shards and the bus thread, in order and in batches. Neither
- * side waits for the other: beyond QUEUE_BYTES_MAX in either direction, messages are dropped with a warning. */
+ * side waits for the other: beyond QUEUE_BYTES_MAX in either direction, messages are dropped with a warning.
+ *
+ * Each PUBLISH takes the queue's mutex, which all shards share. */
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/command/command_id.h"

@@ -1,7 +1,9 @@
 /* key_pause.c: each shard's list of pauses.
  *
  *   I1  A shard acknowledges a pause from its inbox, after it has pushed the commands that it admitted earlier. A
- *       message that shard 0 sends after the last acknowledgement therefore arrives behind them. */
+ *       message that shard 0 sends after the last acknowledgement therefore arrives behind them.
+ *
+ * Each shard is told when a pause begins and when it ends, so a MIGRATE costs two messages to every shard. */
 #include "shards/cluster/migration/key_pause.h"
 
 #include "core/base/keyhash.h"

@@ -17,7 +17,9 @@
  * number has changed, it is retried. A script cannot be suspended while it is busy, inside a finalizer or an
  * operator's metamethod, or while its VM holds a quarter of script-memory-limit. It is then retried with the keys
  * that it has named so far. Any shard lock recalls all loans of its shard, so frequent calls of SCAN or DBSIZE
- * repeat some scripts. */
+ * repeat some scripts.
+ *
+ * A loan takes three trips to the key's owner: for the key, for the borrower's place, and to return the key. */
 #include "shards/execute/txn/txn_borrow.h"
 
 #include "cluster/view/redirect.h"

@@ -5,7 +5,10 @@
  * later surveys see the others.
  *
  * The estimate counts a slow command like a fast one, and TLS like plain text. Subscribers and tracking clients never
- * move, so they are spread only by their number. */
+ * move, so they are spread only by their number.
+ *
+ * Commands for the clients of other shards count too, so connections leave the owner of a hot key. No connection moves
+ * while global transactions overlap without a break. */
 #include "shards/frontend/clients/conn_balance.h"
 
 #include "core/base/min_max.h"

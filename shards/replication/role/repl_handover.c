@@ -27,7 +27,11 @@
  *
  *   I1  Writes stay paused in every state but NONE, so the successor has every write.
  *   I2  The former primary does not connect to its successor. A full sync could replace the data that it must save.
- *   I3  Active expiry waits too. A node that had more of the stream than the successor would need a full sync. */
+ *   I3  Active expiry waits too. A node that had more of the stream than the successor would need a full sync.
+ *
+ * Without min-replicas-to-ack, a handover can lose writes that Redis would never have accepted: the successor may stop
+ * a moment later, and return last. So a primary that keeps its data then hands over only when asked to, as in
+ * Valkey. */
 #include "shards/replication/role/repl_handover.h"
 
 #include "cluster/sentinel/sentinel.h"

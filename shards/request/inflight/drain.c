@@ -2,7 +2,10 @@
  * messages with which their owners report that they have blocked or need a retry.
  *
  * A replication round starts between them. Each shard returns its part before it passes the second barrier, so shard 0
- * has merged them before it runs anything that follows the drain. */
+ * has merged them before it runs anything that follows the drain.
+ *
+ * A change that drains replies only after the slowest command in flight. Until then, a command may be checked against
+ * the old rules or the new. */
 #include "shards/request/inflight/drain.h"
 
 #include "shards/runtime/barrier.h"

@@ -12,7 +12,10 @@
  *
  * A busy global transaction lets the shards run in the middle of a command. The copies that it may have read are
  * neither freed nor promoted meanwhile. Where the fetch of a lent key stops at its limit, the owner lends the stub, and
- * the coordinator reads it. */
+ * the coordinator reads it.
+ *
+ * A write that waits for the disk keeps its place in the logs. With an AOF or a replica, it therefore delays the
+ * replies to its shard's later writes. */
 #include "shards/storage/flash/tier_fetch.h"
 
 #include "core/base/mem.h"

@@ -41,7 +41,10 @@
  * large database that has none.
  *
  * After SWAPDB between databases whose policies differ in kind, the keys are ranked arbitrarily until they are used
- * again. A limit takes a few KB on each shard, and more under allkeys-auto. */
+ * again. A limit takes a few KB on each shard, and more under allkeys-auto.
+ *
+ * A limited database borrows no memory from another. Leaving the limit off one cache has most of the gain of such
+ * borrowing. */
 #include "shards/storage/memory/memory_limits.h"
 
 #include "core/base/mem.h"

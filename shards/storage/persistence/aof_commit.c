@@ -16,7 +16,11 @@
  * journal. A journal that is outdated by less than about two seconds is accepted.
  *
  * A slow cross-shard transaction delays the frames of its shards, and the replies that depend on them. A file system
- * that blocks a write blocks the shard, as it blocks Redis. */
+ * that blocks a write blocks the shard, as it blocks Redis.
+ *
+ * On a disk that overlaps writes, about one writer per shard is slower with the journal, because a write may wait for
+ * two flushes. The journal is required after a crash of the process too, and after a power cut, damage to a shard's
+ * last records in it looks like a torn tail. */
 #include "core/base/min_max.h"
 #include "core/base/optimization.h"
 #include "core/base/time_units.h"

@@ -18,7 +18,10 @@
  *
  * A shard in a long command does not reach its markers. After 0.8 s without a common marker, or three ticks if that is
  * longer, writes on all shards wait. Under everysec and the default hz, a power cut thus loses at most two seconds'
- * worth of acknowledged writes. */
+ * worth of acknowledged writes.
+ *
+ * Markers are written inside a script only once it is busy. Earlier, they could overtake queued requests whose pipeline
+ * has continued on another shard. */
 #include "shards/storage/persistence/aof_epoch.h"
 
 #include "core/base/mem.h"
