@@ -255,7 +255,7 @@ endif()
 set(first_seeds
     injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=387 injected_8=217 injected_9=152 injected_12=37
     injected_13=62 injected_15=215 injected_16=142 injected_17=1146 injected_18=357 injected_20=50 injected_22=12
-    injected_23=12 injected_24=4 injected_25=4 injected_26=78 injected_27=13
+    injected_23=12 injected_24=4 injected_25=4 injected_26=78
     injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=901 injected_43=85
     injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=150
     injected_56=6 injected_60=3 injected_61=72 injected_62=21 injected_63=213 injected_64=199 injected_65=8 injected_66=80

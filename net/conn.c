@@ -94,7 +94,7 @@ void conn_check_end(struct conn *conn) {
     if (LIKELY(!conn_has_peer_left(conn)) || conn->is_reading || conn->close_asap)
         return;
     conn->is_abandoned = true;
-    if (conn->blocked_client)
+    if (conn->host->on_abandoned)
         conn->host->on_abandoned(conn);
     if (conn_is_finished(conn) && conn_is_drained(conn) && !io_stream_has_sent(&conn->stream))
         conn_close(conn, CONN_CLOSED_BY_PEER);

@@ -138,7 +138,7 @@ struct conn_host {
     void (*on_gone)(struct conn *conn);
     /* The connection is being closed, for whatever reason. Called before io_stream_close; may be NULL. */
     void (*on_closing)(struct conn *conn);
-    /* The peer has left (conn_has_peer_left) while `blocked_client` is set: cancels the blocking command. */
+    /* The peer has left (conn_has_peer_left): cancels any blocking command. May be NULL, or repeated. */
     void (*on_abandoned)(struct conn *conn);
     /* RESET: the host clears its state for the connection. May be NULL. */
     void (*on_reset)(struct conn *conn);

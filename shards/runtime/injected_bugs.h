@@ -33,7 +33,7 @@ enum injected {
     INJECTED_NO_ROLLBACK,          /* 24: the writes of a failed attempt stay */
     INJECTED_NO_RETRY_WAIT,        /* 25: the next command of a pipeline overtakes a script's retry */
     INJECTED_RETRY_IN_PAUSE,       /* 26: a retry starts while writes are paused */
-    INJECTED_NO_POP_PROBE,         /* 27: a pop takes a later key although an earlier one has elements */
+    INJECTED_LATE_SERVING,         /* 27: no serving transaction follows the write that wakes a client */
     INJECTED_MOVE_IN_GATHER,       /* 28: a connection moves during a scatter-gather */
     INJECTED_MOVE_IN_GLOBAL,       /* 29: a connection moves during a global transaction */
     INJECTED_MOVE_IN_FLIGHT,       /* 30: a connection moves before it has all its replies */

@@ -34,16 +34,17 @@ enum request_flag {
     REQUEST_TRACK = 1 << 3,        /* track the keys it reads; see tracking.h */
     REQUEST_MAY_BE_LONG = 1 << 4,  /* a script that may be slow: wake its shard, do not visit it */
     REQUEST_FROM_PRIMARY = 1 << 5, /* from the replication stream: never refused */
-    REQUEST_ONE_KEY = 1 << 6,      /* a blocking pop that tries only `tried_key`; see txn_pop.h */
+    REQUEST_MAY_BLOCK =
+        1 << 6, /* a client's command that may block, so its connection routes nothing after it */
     REQUEST_SHARES_CLOCK = 1 << 7, /* a part of EXEC that reports its time; see txn_one_phase.h */
     /* Later commands wait for the request, because it may need keys that it does not name (exec_reach). */
     REQUEST_MAY_RETRY = 1 << 8,
     REQUEST_HOLDS_CLIENTS = 1 << 9, /* the request changes admission or routing; see txn_global.h */
     REQUEST_IS_STREAMED = 1 << 10,  /* sets exec.is_streamed */
     REQUEST_IS_REPEATED = 1 << 11,  /* a write step after the first (route_write_steps.h) */
-    REQUEST_MAY_BLOCK = 1 << 12,    /* a write that may block; it must not overtake blocked clients */
-    REQUEST_IS_AWAITED = 1 << 13,   /* a command that may block, so its connection routes nothing after it */
-    REQUEST_IS_TIMED = 1 << 15,     /* the request is charged to its connection's turn; see turn.h */
+    REQUEST_LEAVES_READY =
+        1 << 12, /* clients with several keys are left to a serving transaction (txn_serve.h) */
+    REQUEST_IS_TIMED = 1 << 15, /* the request is charged to its connection's turn; see turn.h */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */
@@ -67,8 +68,7 @@ struct request {
     uint16_t slot_check;   /* in cluster mode: the slot and enum request_slot_mode; 0: never redirected */
     uint16_t flags;        /* enum request_flag */
 
-    uint8_t proto;     /* the RESP version of the reply: 2 or 3 */
-    uint8_t tried_key; /* with REQUEST_ONE_KEY: the index of the key to try; in a batch always 0 */
+    uint8_t proto; /* the RESP version of the reply: 2 or 3 */
     /* How often the request has failed and been started again (txn_retry.h). In a batch always 0. */
     uint16_t retry_count;
     const struct command *command;

@@ -71,6 +71,7 @@ struct shard_conn {
     struct tracking_client *tracking;    /* the options of CLIENT TRACKING (pubsub/tracking.h) */
     struct intake_conn *intake;          /* a debt, or a wait for other shards (waiting/intake.h) */
     struct repl_link *repl_link;         /* set by REPLCONF, SYNC and PSYNC (replication/replication.h) */
+    struct blocking_conn *blocking;      /* set by blocking commands (blocking/blocking_conn.h) */
     /* The connection's use of the budget (waiting/cold_budget.h). Any shard may set it, once. */
     _Atomic(struct cold_client *) cold_client;
 

@@ -116,3 +116,36 @@ void visit_inspect(struct shard *shard, struct shard *target, bool (*needs_owner
         io_wake(target->io);
     }
 }
+
+/* Asks the other shards to release their batons at their next safepoint, or withdraws that. */
+static void visit_want(const struct shard *shard, const struct shard_set *shards, bool is_wanted) {
+    SHARD_SET_FOR_EACH (i, shards)
+        if (i != shard->index)
+            atomic_store(&shard->server->shards[i]->is_wanted, is_wanted);
+}
+
+void visit_stop_shards(struct shard *shard, const struct shard_set *shards) {
+    dcheck(shard_set_has(shards, shard->index));
+    visit_want(shard, shards, true);
+    SHARD_SET_FOR_EACH (i, shards) {
+        struct shard *other = shard->server->shards[i];
+        for (unsigned spins = 0; other != shard && !baton_poll(&other->baton, BATON_VISITOR); spins++)
+            baton_pause(spins);
+        visit_set_clocks(shard, other);
+    }
+}
+
+void visit_release_shards(struct shard *shard, const struct shard_set *shards) {
+    mem_use_heap(shard->engine.heap);
+    visit_want(shard, shards, false); /* before the next transaction can get its grants */
+    SHARD_SET_FOR_EACH (i, shards) {
+        struct shard *other = shard->server->shards[i];
+        if (other == shard)
+            continue;
+        visit_finish(shard, other);
+        bool has_work = sequencer_release_baton(&other->sequencer, &other->baton);
+        visit_wake_owner(shard, other);
+        if (has_work)
+            visit_wake(shard, other);
+    }
+}

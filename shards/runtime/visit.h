@@ -2,6 +2,7 @@
 #pragma once
 
 struct shard;
+struct shard_set;
 
 /* Call after sending to `target` and then baton_fence, holding the baton of `shard`. If the target is asleep, processes
  * its inbox, or wakes it when visiting is disabled. */
@@ -26,3 +27,10 @@ void visit_wake_owner(struct shard *shard, struct shard *target);
 
 /* Advances the clocks of `target`, which stand still while its thread sleeps. Call it after taking its baton. */
 void visit_set_clocks(const struct shard *shard, struct shard *target);
+
+/* Takes the batons of the other shards of a set that includes `shard`, waiting for each to reach its safepoint
+ * (txn_global.h). The caller must hold the shard locks of the whole set. Only on the shard's own thread. */
+void visit_stop_shards(struct shard *shard, const struct shard_set *shards);
+
+/* Releases those batons. Shards that have work are woken instead of visited, so that they do it in parallel. */
+void visit_release_shards(struct shard *shard, const struct shard_set *shards);

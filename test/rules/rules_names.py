@@ -216,8 +216,8 @@ RESTRICTIONS = [
                 "use keys_acquire (shards/execute/txn/keys.h), which also fetches cold values", (
         r"shards/runtime/key_locks\.[ch]|shards/execute/txn/keys\.c",  # the mechanism
         # they read no value of a named key
-        r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/execute/txn/txn_pop\.c|shards/server/admin/info_request\.c",
-        r"shards/execute/txn/incremental\.c|shards/execute/blocking/wait_queue_serve\.c",  # the key has just been used, so its value is in RAM
+        r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/server/admin/info_request\.c",
+        r"shards/execute/txn/incremental\.c",  # the key has just been used, so its value is in RAM
         r"shards/execute/txn/txn_serve\.c",  # it learns its keys only when it runs, and reads them as a global transaction does
         r"shards/execute/txn/locked_expiry\.c",  # it has no request, and expiry needs no cold value
         r"shards/cluster/migration/migrate_dump\.c",  # it has no request, and reads its values ahead

@@ -27,6 +27,7 @@ enum {
     SHARDS_ACKED_ONE_IN = 20,
     SHARDS_VECTORS_ONE_IN = 20,
     SHARDS_READERS_ONE_IN = 20,
+    SHARDS_HANDOVER_ONE_IN = 20,
     SHARDS_FLASH_PIPELINES = 120,
     SHARDS_ACKED_STEP_NS = 20000
 };
@@ -104,6 +105,10 @@ static bool add_workloads(struct harness *h) {
     if (h->seed % SHARDS_RARE_ONE_IN ==
         2) { /* alone: other workloads unpause clients and change the settings */
         harness_add_workload(h, rare[h->seed / SHARDS_RARE_ONE_IN % COUNT_OF(rare)], 40);
+        return false;
+    }
+    if (h->seed % SHARDS_HANDOVER_ONE_IN == 19) { /* alone, because it counts the blocked clients */
+        harness_add_workload(h, &workload_handover, 20);
         return false;
     }
     if (is_walking(h->seed)) {
@@ -237,7 +242,7 @@ static uint64_t shards_focus(uint64_t seed) {
         enum injected bug;
         unsigned period, first;
     } rows[] = {
-        {INJECTED_RETRY_IN_PAUSE, 28, 14},    {INJECTED_NO_POP_PROBE, 40, 32},
+        {INJECTED_RETRY_IN_PAUSE, 28, 14},    {INJECTED_LATE_SERVING, 20, 19},
         {INJECTED_MOVE_IN_GATHER, 20, 3},     {INJECTED_MOVE_IN_GLOBAL, 20, 3},
         {INJECTED_MOVE_IN_FLIGHT, 20, 3},     {INJECTED_MOVE_LISTED_LATE, 20, 3},
         {INJECTED_KEYLESS_OVERTAKES, 28, 7},  {INJECTED_NO_HOLD, 28, 14},

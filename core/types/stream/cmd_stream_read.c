@@ -12,6 +12,7 @@
  * without pending messages always gets one. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/exec/lent.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/stream/cmd_stream.h"
 
@@ -541,6 +542,12 @@ static void block_on_streams(struct exec *x, const struct read_args *args, const
     mem_free(texts);
 }
 
+/* False if a blocked command is retried on another stream alone, which is then the only one that has changed. */
+static bool is_in_reach(const struct exec *x, const struct read_args *args, int i) {
+    const struct bytes *only = x->lent != NULL ? x->lent->only_key : NULL;
+    return only == NULL || bytes_equal(*only, x->argv[args->first_key + i]);
+}
+
 static void read_streams_of(struct exec *x, bool is_group) {
     enum { FROMS_INLINE = 8 };
     struct read_args args = {.is_group = is_group};
@@ -551,9 +558,14 @@ static void read_streams_of(struct exec *x, bool is_group) {
     struct read_from *froms =
         args.streams <= FROMS_INLINE ? inline_items : mem_alloc((size_t)args.streams * sizeof(*froms));
     bool ok = true;
-    for (int i = 0; ok && i < args.streams; i++)
-        ok = exec_spend(x, CMD_STREAM_SEEK_WORK) && read_stream(x, &args, i, &froms[i]);
+    for (int i = 0; ok && i < args.streams; i++) {
+        froms[i] = (struct read_from){};
+        if (is_in_reach(x, &args, i))
+            ok = exec_spend(x, CMD_STREAM_SEEK_WORK) && read_stream(x, &args, i, &froms[i]);
+    }
     for (int i = 0; ok && i < args.streams && is_within_limits(x, &args, &reply); i++) {
+        if (!is_in_reach(x, &args, i))
+            continue;
         if (is_group)
             serve_group(x, &args, i, &froms[i], &reply);
         else if ((ok = exec_spend(x, CMD_STREAM_SEEK_WORK)))

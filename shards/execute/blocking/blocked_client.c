@@ -1,7 +1,7 @@
 /* blocked_client.c: creates blocked clients and implements their state transitions.
  *
  *   I1  WAITING is left only by compare-and-swap, so exactly one contender wins.
- *   I2  Only the claimer ends a claim. Others may only change CLAIMED to CONTENDED.
+ *   I2  Only the claimer ends a claim, after one handler, which waits for nothing.
  *   I3  DONE is final.
  *
  * Owners could instead ask the coordinator before popping, but during that round trip another client could take the
@@ -11,6 +11,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "shards/execute/blocking/blocking_conn.h"
 #include "shards/runtime/yield.h"
 
 /* An open-addressing set of entry indexes (plus one), at most half full. Finds duplicate keys. */
@@ -85,14 +86,13 @@ struct blocked_client *blocked_client_new_for_acks(const struct request *request
 }
 
 struct blocked_client *blocked_client_new(const struct exec *x, const struct request *request,
-                                          const struct exec_block *how, enum blocked_client_mode mode,
-                                          unsigned part_count, const unsigned *key_part) {
+                                          const struct exec_block *how, unsigned part_count,
+                                          const unsigned *key_part) {
     struct blocked_client *w = make(request, x->argc, how->argv ? how->argv : x->argv);
     w->timeout_ms = how->timeout_ms;
     w->retry_at_ms = how->retry_at_ms;
     w->is_null_array = how->is_null_array;
-    w->needs_all_keys = how->needs_all_keys;
-    w->mode = mode;
+    w->wakes_on_delete = how->needs_all_keys;
     must(command_has_type(x->command));
     w->value_type = x->command->group;
     w->part_count = part_count;
@@ -109,6 +109,7 @@ void blocked_client_free(struct blocked_client *w) {
         mem_free(w->parts[0].entries);
     mem_free(w->parts);
     buf_deinit(&w->reply);
+    DYNARRAY_DEINIT(&w->sources);
     mem_adjust_count(-(int64_t)mem_usable(w->argv));
     mem_free(w->argv);
     mem_free(w);
@@ -123,25 +124,25 @@ static bool transition(struct blocked_client *w, int *state, int to) {
     return has_moved;
 }
 
+/* Only the claim keeps the connection alive, so its mark is read afterwards. */
 bool blocked_client_claim(struct blocked_client *w) {
     int state = BLOCKED_CLIENT_WAITING;
-    for (;;) {
-        if (state == BLOCKED_CLIENT_WAITING && transition(w, &state, BLOCKED_CLIENT_CLAIMED)) /* I1 */
-            return true;
-        if (state == BLOCKED_CLIENT_DONE || state == BLOCKED_CLIENT_CONTENDED)
+    for (unsigned spins = 0; !transition(w, &state, BLOCKED_CLIENT_CLAIMED); spins++) { /* I1 */
+        if (state == BLOCKED_CLIENT_DONE)
             return false;
-        if (state == BLOCKED_CLIENT_CLAIMED && transition(w, &state, BLOCKED_CLIENT_CONTENDED)) /* I2 */
-            return false;
+        baton_pause(spins); /* I2 */
+        state = BLOCKED_CLIENT_WAITING;
     }
+    const struct blocking_conn *client = blocking_conn_find(w->request.to.conn);
+    if (client == NULL || !atomic_load(&client->has_left))
+        return true;
+    blocked_client_release(w);
+    return false;
 }
 
-bool blocked_client_release(struct blocked_client *w) {
+void blocked_client_release(struct blocked_client *w) {
     int state = BLOCKED_CLIENT_CLAIMED;
-    if (transition(w, &state, BLOCKED_CLIENT_WAITING))
-        return false;
-    must(state == BLOCKED_CLIENT_CONTENDED);
-    atomic_store_explicit(&w->state, BLOCKED_CLIENT_WAITING, memory_order_release);
-    return true;
+    must(transition(w, &state, BLOCKED_CLIENT_WAITING)); /* I2 */
 }
 
 void blocked_client_finish(struct blocked_client *w) {

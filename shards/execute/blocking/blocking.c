@@ -1,10 +1,10 @@
-/* blocking.c: blocks, retries and unblocks clients on their coordinator.
+/* blocking.c: blocks and unblocks clients on their coordinator.
  *
  *   I1  conn->blocked_client is set from when this shard learns of the block until it ends. Meanwhile the client is
  *       counted in blocking.count, and either its state is not DONE or its reply is in transit.
- *   I2  A blocked client is freed once it is unblocked, all parts are returned and no transaction is running it.
- *   I3  A blocked client's reply position is filled once: by an owner's message, by the transaction that served it, or
- *       when it is unblocked without being served.
+ *   I2  A blocked client is freed once it is unblocked and all parts are returned.
+ *   I3  A blocked client's reply position is filled once: by an owner's message, or when it is unblocked without being
+ *       served.
  *
  * A part is cancelled by a message that its owner sends back. Messages are FIFO, so all others about that part have
  * arrived by then. A local part also goes through the inbox, so entries are removed between commands and never
@@ -18,7 +18,9 @@
 #include "core/base/min_max.h"
 #include "core/base/shard_set.h"
 #include "shards/execute/blocking/blocked_client.h"
+#include "shards/execute/blocking/blocking_conn.h"
 #include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/blocking/wake_index.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/gate_request.h"
 #include "shards/request/inflight/reply.h"
@@ -30,9 +32,6 @@ enum { BLOCKING_RETRY_MS = 1 }; /* delay before trying again to unblock a claime
 void blocking_init(struct blocking *blocking) {
     *blocking = (struct blocking){0};
     link_init_head(&blocking->ack_waits);
-    link_init_head(&blocking->timed_retries);
-    link_init_head(&blocking->due);
-    link_init_head(&blocking->postponed);
     link_init_head(&blocking->ended);
     timer_wheel_init(&blocking->wheel, 0);
 }
@@ -57,7 +56,7 @@ static void set_timer(struct shard *shard, struct blocked_client *w, int64_t del
 /* ---- unblocking ---- */
 
 static void free_if_unused(struct blocked_client *w) {
-    if (!blocked_client_is_done(w) || w->parts_out || w->is_running || link_is_linked(&w->due)) /* I2 */
+    if (!blocked_client_is_done(w) || w->parts_out) /* I2 */
         return;
     link_remove(&w->link);
     blocked_client_free(w);
@@ -71,6 +70,7 @@ static void detach(struct shard *shard, struct blocked_client *w, unsigned excep
     w->request.to.conn->blocked_client = NULL;
     w->request.to.conn->feature_bytes -= w->counted_bytes;
     w->request.to.conn->is_served = false;
+    wake_index_remove(shard->server, w->request.to.conn);
     blocking->count--;
     blocking->timed_count -= w->timeout_ms != 0;
     timer_wheel_remove(&blocking->wheel, &w->timer);
@@ -146,6 +146,16 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
 
 /* ---- blocking ---- */
 
+bool blocking_refuses_closed(struct shard *shard, const struct request *r, struct buf *out) {
+    if (LIKELY(!atomic_load(&blocking_conn_find(r->to.conn)->is_closed)))
+        return false;
+    struct resp_out reply;
+    resp_out_init(&reply, out, r->proto);
+    resp_err(&reply, REPLY_ERR_UNBLOCKED);
+    stats_record_rejected(shard, r->command, reply_err_text(REPLY_ERR_UNBLOCKED));
+    return true;
+}
+
 /* Checks a newly blocked command again, because while it was on its way it has missed the check of all blocked clients
  * at a demotion or an ACL change. Returns false after appending the error. */
 static bool is_still_admitted(struct shard *shard, const struct request *r, struct buf *error) {
@@ -165,8 +175,6 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     blocking->timed_count += w->timeout_ms != 0;
     if (w->ack_ops != NULL)
         link_push_back(&blocking->ack_waits, &w->link);
-    else if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN))
-        link_push_back(&blocking->timed_retries, &w->link);
     if (w->timeout_ms != 0)
         set_timer(shard, w, w->timeout_ms);
     w->counted_bytes = blocked_client_bytes(w);
@@ -196,11 +204,10 @@ void blocking_on_begun(struct shard *shard, struct message *message) {
 
 void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
-    const struct reply_source source = {w->served_by, w->lsn};
     detach(shard, w, w->served_by);
     tracking_note_served(shard, &w->request, w->served_by != shard->index);
-    reply_deliver_merged(shard, w->request.to.conn, w->request.to.position, buf_span_all(&w->reply), &source,
-                         1);
+    reply_deliver_merged(shard, w->request.to.conn, w->request.to.position, buf_span_all(&w->reply),
+                         w->sources.items, (unsigned)w->sources.count);
     free_if_unused(w);
 }
 
@@ -212,69 +219,11 @@ void blocking_on_part_returned(struct shard *shard, struct message *message) {
     free_if_unused(w);
 }
 
-/* ---- retries as transactions ---- */
-
-static void schedule_retry(struct shard *shard, struct blocked_client *w) {
-    if (blocked_client_is_done(w) || w->is_running || link_is_linked(&w->due))
-        return;
-    link_push_back(&shard->blocking->due, &w->due);
-    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
-}
-
-/* A `ready` that arrives during a retry is ignored, which loses no wake-up. The owner has sent it before it got the
- * lent keys back, so the key was ready when it was lent and the running retry sees that. A `ready` for a later change
- * is sent only after the keys have returned, and by then is_running is false. */
-void blocking_on_ready(struct shard *shard, struct message *message) {
-    schedule_retry(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->client);
-}
-
-void blocking_resume_retries(struct shard *shard) {
-    link_move_all(&shard->blocking->due, &shard->blocking->postponed);
-}
-
-bool blocking_has_postponed_retries(const struct shard *shard) {
-    return !link_is_empty(&shard->blocking->postponed);
-}
-
-void blocking_check_retries(struct shard *shard) {
-    LINK_FOR_EACH (struct blocked_client, w, &shard->blocking->timed_retries, link) {
-        if (w->retry_at_ms <= shard->engine.now_ms)
-            schedule_retry(shard, w);
-    }
-}
-
 void blocking_check_acks(struct shard *shard) {
     LINK_FOR_EACH_SAFE (struct blocked_client, w, &shard->blocking->ack_waits, link) {
         if (w->ack_ops->is_satisfied(shard, w))
             must(end_wait(shard, w, BLOCKED_CLIENT_END_TIMEOUT) == BLOCKED_CLIENT_RACE_WON);
     }
-}
-
-struct blocked_client *blocking_take_due(struct shard *shard) {
-    LINK_POP_EACH (struct blocked_client, w, &shard->blocking->due, due) {
-        if (blocked_client_is_done(w)) {
-            free_if_unused(w);
-            continue;
-        }
-        /* A refusal is left to wait_queue_admit, once the client has been claimed. */
-        if (gate_request_check(shard, GATE_FOR_RETRY, &w->request, NULL) == GATE_WAIT) {
-            link_push_back(&shard->blocking->postponed, &w->due);
-            continue;
-        }
-        w->is_running = true;
-        return w;
-    }
-    return NULL;
-}
-
-void blocking_txn_ran(struct shard *shard, struct blocked_client *w, bool is_served) {
-    w->is_running = false;
-    if (is_served) {
-        blocked_client_finish(w);
-        detach(shard, w, SHARDS_MAX);
-        tracking_note_served(shard, &w->request, false);
-    }
-    free_if_unused(w);
 }
 
 /* ---- CLIENT UNBLOCK and disconnects ---- */
@@ -290,11 +239,22 @@ enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id,
 void blocking_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     struct blocked_client *w = conn->blocked_client;
+    struct blocking_conn *client = blocking_conn_find(conn);
+    if (client != NULL) {
+        atomic_store(&client->has_left, true);
+        atomic_store(&client->is_closed, conn->close_asap);
+    }
     if (!w)
         return;
     w->is_closing = true;
     if (end_wait(shard, w, BLOCKED_CLIENT_END_CLOSE) == BLOCKED_CLIENT_RACE_BUSY)
         set_timer(shard, w, BLOCKING_RETRY_MS);
+}
+
+void blocking_conn_gone(struct conn *conn) {
+    const struct shard *shard = conn->host->ctx;
+    wake_index_remove(shard->server, conn); /* a command that was refused before it ran */
+    mem_free(blocking_conn_find(conn));
 }
 
 /* ---- timeouts ---- */

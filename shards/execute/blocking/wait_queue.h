@@ -1,8 +1,20 @@
 /* wait_queue.h: FIFO queues of the clients blocked on this shard's keys; the key owner's side of blocked_client.h.
  *
- * A command that makes such a key ready (engine_ops.on_ready) adds it to a list. After its handler, and before any
- * other command, wait_queue_serve retries the blocked commands. They therefore run directly after the command that
- * woke them, in its AOF frame and under its locks. Keys that they make ready (BLMOVE) are served in the same pass.
+ * The rule: **a blocked client is served at the place in the serial order of the write that wakes it, under locks that
+ * were asked for at that place.** No later command can then see or take its element. And as no lock is asked for
+ * afterwards, there is no deadlock (key_locks.h). The locks are either:
+ *
+ *   - The write's own. They suffice for a client with one key, for a pop or a read of which just one key has become
+ *     ready, and for any client whose keys are all free on this shard.
+ *   - Those of a serving transaction, which the write's coordinator sends directly behind it (txn_serve.h). Until that
+ *     runs, the key is *pending*.
+ *
+ * A key can also be pending without such a write, as when a message becomes old enough for XREADGROUP's CLAIM. Its
+ * owner then starts the serving transaction.
+ *
+ * A command that makes a key ready (engine_ops.on_ready) adds it to a list. After its handler, and before any other
+ * command, wait_queue_serve_after retries the blocked commands, in its AOF frame. Keys that they make ready (BLMOVE)
+ * are served in the same pass.
  *
  *   call_run(...)
  *   if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve_after(shard, request)
@@ -15,23 +27,27 @@
 #include "core/ds/link_groups.h"
 #include "shards/execute/blocking/blocked_client.h"
 
+struct server;
 struct shard;
 
 struct wait_queue {
-    struct link timed_retries;            /* parts with a timed retry, by `timed` */
-    struct link ready;                    /* keys that have become ready */
-    struct link served;                   /* served clients whose reply is not sent yet */
-    struct link needs_locks;              /* parts that must queue on key locks */
+    struct link timed_retries;       /* parts with a timed retry, by `timed` */
+    struct link ready;               /* keys that have become ready */
+    struct link served;              /* served clients whose reply is not sent yet */
+    struct link pending;             /* keys that wait for a serving transaction */
+    struct shard_set pending_owners; /* the shards that their clients need */
+    struct link due_txns;            /* this shard's serving transactions that have all their locks */
+    unsigned txn_count; /* the serving transactions that hold this shard's lock, or wait for it */
     struct blocked_client *newly_blocked; /* created by the running transaction */
     bool is_serving;
-    bool holds_locks;              /* while serving: the ready keys may be used even if locked */
-    bool has_local_cause;          /* while serving: the waking request has changed no other shard */
-    struct engine *const *stopped; /* during wait_queue_serve_stopped: its argument; else NULL */
+    bool holds_locks;               /* while serving: the ready keys may be used even if locked */
+    bool leaves_ready;              /* while serving: the waking request has REQUEST_LEAVES_READY */
+    bool is_in_piece;               /* while serving: see wait_queue_serve_before */
+    struct wait_queue_group *group; /* during wait_queue_serve_together; else NULL */
 
     struct hashtable keys; /* struct wait_queue_key */
     struct link_groups keys_by_db;
-    unsigned nokey_key_count;    /* keys whose nokey_count is not 0 */
-    unsigned reserved_key_count; /* keys with is_reserved */
+    unsigned nokey_key_count; /* keys whose nokey_count is not 0 */
 };
 
 void wait_queue_init(struct wait_queue *queue);
@@ -61,17 +77,26 @@ static inline bool wait_queue_is_due(const struct wait_queue *queue) {
     return UNLIKELY(queue->ready.next != &queue->ready);
 }
 
+static inline bool wait_queue_has_pending(const struct wait_queue *queue) {
+    return !link_is_empty(&queue->pending);
+}
+
 /* Serves clients until no key is ready. Call it before commit_end of the command that made them ready, or inside the
  * reservation of its transaction. */
 void wait_queue_serve(struct shard *shard);
 
-/* Like wait_queue_serve, if the cause is a request that has run on this shard. */
+/* Like wait_queue_serve, if the cause is a request. */
 void wait_queue_serve_after(struct shard *shard, const struct request *cause);
 
-/* Like wait_queue_serve, inside a global transaction that has entered its reservations for writing on all its shards.
- * `engines` has their engines by shard index. A move between them, such as BLMOVE, is served
- * at once. That may make keys of the other shards ready. */
-void wait_queue_serve_stopped(struct shard *shard, struct engine *const *engines);
+/* Serves the ready and the pending keys of several shards, first those that have one of the `hashes`, in that order.
+ * The caller holds their shard locks and batons, and has entered a reservation for writing on each. May select the heap
+ * of any of them. */
+void wait_queue_serve_together(const struct server *server, const struct shard_set *shards,
+                               const uint64_t *hashes, unsigned hash_count);
+
+/* True if the running request has made keys ready whose clients only a serving transaction could serve at its place,
+ * and none may follow it. For an attempt, whose coordinator did not know all its keys. */
+bool wait_queue_lacks_txn(const struct shard *shard);
 
 /* True if a request that must wait may wake a client, and could serve it at once only under the shard lock, as for
  * BLMOVE. With a flash tier, where commands on one shard wait too, such a request takes the shard lock. */
@@ -80,9 +105,19 @@ bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request
 /* Sends the replies of the served clients, given the LSN of the command that woke them. */
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn);
 
-/* Serves clients in an AOF frame of their own and sends the replies (after active expiration or a read-only
- * transaction). `holds_locks`: any lock on a ready key is the caller's; otherwise locked keys are waited for. */
-void wait_queue_serve_standalone(struct shard *shard, bool holds_locks);
+/* Like wait_queue_send_replies, after wait_queue_serve_together. `lsns` has the LSN of each of those shards, by its
+ * index, and the caller still holds their batons. */
+void wait_queue_send_replies_together(struct shard *shard, const struct shard_set *shards,
+                                      const uint64_t *lsns);
+
+/* Serves clients in an AOF frame of their own and sends the replies. `cause` is a transaction that holds the locks of
+ * the ready keys, or NULL, as after active expiration. */
+void wait_queue_serve_standalone(struct shard *shard, const struct request *cause);
+
+/* A command from the stream of one of a primary's shards may be a piece of a transaction. So it leaves a reader of
+ * several streams pending, who then gets them all. Call this before such a command: it serves the pending keys that the
+ * command uses, since it may delete their new entries. */
+void wait_queue_serve_before(struct shard *shard, const struct request *request);
 
 /* Handles a part's `cancel`: removes its entries and returns it to the coordinator. */
 void wait_queue_on_cancel(struct shard *shard, struct message *message);
@@ -90,35 +125,8 @@ void wait_queue_on_cancel(struct shard *shard, struct message *message);
 /* Unblocks, with MOVED or CLUSTERDOWN, the clients whose slot the shard's cluster view no longer serves. */
 void wait_queue_redirect(struct shard *shard);
 
-/* ---- new blocking commands ---- */
-
-/* True if one of the request's keys is *reserved*: it has an element for a blocked client whose retry is pending. Redis
- * would have served that client already, so a new blocking command must not take the element. A stream is reserved
- * only for the consumer groups that have blocked clients. */
-bool wait_queue_would_overtake(const struct shard *shard, const struct request *request);
-
-/* A request that waits while a key is reserved. It holds no lock, so the pending retry cannot wait for it. */
-struct wait_queue_follower {
-    struct link link;
-    void (*resume)(struct shard *shard, struct wait_queue_follower *follower); /* must not use any key */
-};
-
-/* Calls follower->resume when the request's first reserved key is no longer reserved, or at once if it has none.
- * Borrows the follower until then. Followers of one key resume in their order of arrival. */
-void wait_queue_follow(struct shard *shard, const struct request *request,
-                       struct wait_queue_follower *follower);
-
-/* ---- transactions over lent keys ---- */
-
-/* Repeats the checks of admission for a claimed client. Returns false after appending the error to `out`. */
-bool wait_queue_admit(struct shard *shard, const struct blocked_client *client, struct buf *out);
-
-/* Queues the part's entries. Call it in the same step in which the keys that were found empty return. If they are
- * already queued, ends the pending retry instead. */
+/* Queues the part's entries. Call it in the same step in which the lent keys that were found empty return. */
 void wait_queue_enqueue(struct shard *shard, struct blocked_client_part *part);
-
-/* Call when a lent key returns. Marks it ready if the serving of its queue was suspended (is_held). */
-void wait_queue_note_returned(struct shard *shard, int db, struct bytes key, uint64_t hash);
 
 /* ---- introspection ---- */
 

@@ -1,7 +1,7 @@
 /* wait_queue_values.c: follows the blocked moves from a request's keys to their destinations, and from those on.
  *
- * The search is limited, because it runs for each push. A move that it does not reach waits for its
- * destination as for a locked key, so it runs later. */
+ * The search is limited, because it runs for each push. A move that it does not reach is left to the
+ * serving transaction (txn_serve.h). */
 #include "shards/execute/blocking/wait_queue_values.h"
 
 #include "core/base/keyhash.h"
@@ -27,6 +27,15 @@ struct values_wait {
     struct wait_queue_resumption then;
 };
 
+/* A push that stands for the cause of a pending key. */
+struct values_push {
+    struct request request;
+    struct bytes *argv;
+    struct wait_queue_resumption then;
+};
+
+enum { VALUES_PUSH_ARGS = 64 };
+
 /* Appends the other keys of the first moves that wait for `source`. Lowers *moves_left by their number. */
 static void values_add_moves(const struct shard *shard, struct key_ref source, struct key_list *keys,
                              size_t *moves_left) {
@@ -40,7 +49,7 @@ static void values_add_moves(const struct shard *shard, struct key_ref source, s
         if (*moves_left == 0)
             return;
         --*moves_left;
-        if (entry->part->client->is_any_key || entry->part->client->mode == BLOCKED_CLIENT_TXN)
+        if (entry->part->client->is_any_key || shard_set_count(&entry->part->client->owners) > 1)
             continue;
         unsigned kept = keys->count;
         key_list_add_command(keys, shard->server, r->command, r->argc, r->argv, r->db);
@@ -121,4 +130,34 @@ bool wait_queue_await_values(struct shard *shard, const struct request *r, enum 
                                  .then = then};
     task_add(shard, &wait->task);
     return true;
+}
+
+static void values_free_push(struct values_push *push) {
+    mem_free(push->argv);
+    mem_free(push);
+}
+
+static void values_on_pending(struct shard *shard, void *ctx) {
+    struct values_push *push = ctx;
+    push->then.resume(shard, push->then.ctx);
+    values_free_push(push);
+}
+
+bool wait_queue_await_pending(struct shard *shard, struct wait_queue_resumption then) {
+    const struct wait_queue_key *key =
+        LINK_FIRST(const struct wait_queue_key, &shard->wait_queue->pending, ready);
+    if (key == NULL || !read_ahead_is_needed(&shard->engine))
+        return false;
+    struct bytes argv[VALUES_PUSH_ARGS] = {BYTES_LIT("rpush"), bytes_of(key->name, key->name_bytes)};
+    for (unsigned i = 2; i < VALUES_PUSH_ARGS; i++)
+        argv[i] = argv[0];
+    struct values_push *push = mem_alloc(sizeof *push);
+    *push = (struct values_push){.argv = request_copy_args(VALUES_PUSH_ARGS, argv), .then = then};
+    push->request = (struct request){
+        .command = command_find_name(argv[0]), .argc = VALUES_PUSH_ARGS, .argv = push->argv, .db = key->db};
+    if (wait_queue_await_values(shard, &push->request, WAIT_QUEUE_OF_ALL,
+                                (struct wait_queue_resumption){values_on_pending, push}))
+        return true;
+    values_free_push(push);
+    return false;
 }

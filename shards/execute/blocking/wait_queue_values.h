@@ -26,3 +26,6 @@ struct wait_queue_resumption {
  * later calls `resume` while they are, and then key_locks_run_ready. */
 bool wait_queue_await_values(struct shard *shard, const struct request *request, enum wait_queue_needs needs,
                              struct wait_queue_resumption then);
+
+/* Like wait_queue_await_values, under the shard lock, for the first pending key and its first moves. */
+bool wait_queue_await_pending(struct shard *shard, struct wait_queue_resumption then);

@@ -20,7 +20,6 @@
  *
  *   execute_request            a local command, a batch, each part of a fan-out, a SCAN or a one-phase EXEC
  *   lock_wait_run              any of these after a key lock; an EXEC with subscribers on other shards
- *   execute_one_key            a blocking pop that tries one of its keys
  *   txn_call                   lent keys
  *   borrow_main                borrowed keys
  *   txn_global_call            a global transaction

@@ -141,7 +141,6 @@ ATTR_HOT_INLINE void batch_get_request(const struct batch_item *item, struct req
     memcpy(request, item, BATCH_REQUEST_BYTES);
     request->proto = item->proto;
     request->command = command_get(item->command);
-    request->tried_key = 0;
     request->retry_count = 0;
     request->multi = NULL;
     request->publish = NULL;

@@ -41,12 +41,6 @@ void escalations_put(const struct shard *shard, uint64_t subject, struct bytes k
     atomic_store_explicit(record_of(shard, hash), record, memory_order_relaxed);
 }
 
-void escalations_remove(const struct shard *shard, uint64_t subject, struct bytes key) {
-    uint64_t hash = hash_of(shard, subject, key);
-    if (exists(shard, hash))
-        atomic_store_explicit(record_of(shard, hash), 0, memory_order_relaxed);
-}
-
 bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes key) {
     return exists(shard, hash_of(shard, subject, key));
 }

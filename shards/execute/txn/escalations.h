@@ -6,9 +6,6 @@
  * A record consists of a *subject*, such as the hash of a script's SHA-1, and the slot of a key. While it lasts, such
  * requests skip the attempt that would fail. Records are hints: losing one or finding a wrong one costs only time.
  *
- * Blocking pops use the table too. Their subject is the command's ID, and a record means that a key of that slot was
- * empty recently (txn_pop.h).
- *
  * There is one table per server, initially all zero. Any thread may use it. Only a failed attempt writes to it. */
 #pragma once
 
@@ -33,9 +30,6 @@ struct escalations {
 
 /* Adds a record for the key's slot. Of two records that collide, the one that lasts longer stays. */
 void escalations_put(const struct shard *shard, uint64_t subject, struct bytes key, int64_t ttl_ms);
-
-/* Removes the record for the key's slot, if there is one. */
-void escalations_remove(const struct shard *shard, uint64_t subject, struct bytes key);
 
 /* True if there is an unexpired record for the key's slot. */
 bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes key);

@@ -34,21 +34,22 @@
  *   I1  A request runs only when no other request holds a lock that it needs.
  *   I2  Requests that use the same key run in the order of their arrival, apart from the exceptions in lock_wait.h and
  *       incremental.c.
- *   I3  The blocked clients that a request wakes are served before any other request, under the same LSN. */
+ *   I3  The blocked clients that a request wakes are served before any later request (wait_queue.h). */
 #include "shards/execute/txn/execute.h"
 
 #include "core/base/keyhash.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/memory.h"
-#include "core/exec/lent.h"
+#include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/blocking/wake_index.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/execute/txn/txn_one_phase.h"
-#include "shards/execute/txn/txn_pop.h"
 #include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/inflight/request_keys.h"
@@ -85,6 +86,8 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
  * (commit.h). Returns true if the reply was appended. */
 ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, uint64_t *lsn_out) {
     const struct request *r = call->request;
+    if (UNLIKELY(r->flags & REQUEST_IS_STREAMED) && wait_queue_has_pending(shard->wait_queue))
+        wait_queue_serve_before(shard, r);
     if (UNLIKELY(shard->has_lsns))
         commit_begin(shard, r);
     effect_log_next_request(shard);
@@ -98,23 +101,15 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
         wait_queue_serve_after(shard, r);
     }
     *lsn_out = UNLIKELY(shard->has_lsns) ? commit_end(shard, r) : 0;
-    if (UNLIKELY(has_woken))
+    if (UNLIKELY(has_woken)) {
         wait_queue_send_replies(shard, *lsn_out);
+        txn_serve_begin_here(shard, r);
+    }
     return result == CALL_DONE;
 }
 
 static bool execute_now(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
     return execute_call(shard, &(struct call){.request = r, .reply = out}, lsn_out);
-}
-
-/* Runs a blocking pop on one key, as if its other keys were missing (txn_pop.h). */
-ATTR_NOINLINE static bool execute_one_key(struct shard *shard, const struct request *r, struct buf *out,
-                                          uint64_t *lsn_out) {
-    struct lent_set one = {.only_key = txn_pop_get_key(r)};
-    if (one.only_key != NULL)
-        return execute_call(shard, &(struct call){.request = r, .reply = out, .keys.lent = &one}, lsn_out);
-    txn_retry(shard, r);
-    return false;
 }
 
 bool execute_check_slot(struct shard *shard, const struct request *r, struct buf *out) {
@@ -146,18 +141,22 @@ ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct requ
     return true;
 }
 
-/* A pop that tries one key needs no slot check: its keys have several owners, so it has no slot. */
-bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
-                              uint64_t *lsn_out) {
-    if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK) && wait_queue_would_overtake(shard, r)) {
-        txn_retry_after_blocked(shard, r, shard->index);
-        return false;
-    }
-    if (r->flags & REQUEST_ONE_KEY)
-        return execute_one_key(shard, r, out, lsn_out);
+static bool execute_if_served_here(struct shard *shard, const struct request *r, struct buf *out,
+                                   uint64_t *lsn_out) {
     if (UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_in_slot(shard, r, out, lsn_out);
     return execute_now(shard, r, out, lsn_out);
+}
+
+bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
+                              uint64_t *lsn_out) {
+    if (LIKELY(!(r->flags & REQUEST_MAY_BLOCK)))
+        return execute_if_served_here(shard, r, out, lsn_out);
+    bool is_answered =
+        blocking_refuses_closed(shard, r, out) || execute_if_served_here(shard, r, out, lsn_out);
+    if (is_answered)
+        wake_index_remove(shard->server, r->to.conn);
+    return is_answered;
 }
 
 /* True if memory may have been used since the request was admitted. */
@@ -215,7 +214,7 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
     enum keys_need need = keys_find_need(shard, r);
     if (need == KEYS_NEED_WAIT)
         return execute_with_checks(shard, r, out, true, lsn_out);
-    if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
+    if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_MAY_BLOCK)) ||
                  !key_locks_is_empty(&shard->locks)))
         return execute_with_checks(shard, r, out, false, lsn_out);
     bool needs_checks = UNLIKELY(memory_limits_is_any_set(shard) && execute_needs_memory_check(shard, r)) ||

@@ -169,7 +169,8 @@ ATTR_LINK_INLINE bool keys_lack_room(const struct exec *x) {
         return tier_fetch_refuses_writes(shard, shard->current);
     bool lacks_room = false;
     for (unsigned i = 0; x->engines != NULL && i < shard->server->shard_count; i++)
-        lacks_room |= tier_fetch_refuses_writes(shard->server->shards[i], shard->current);
+        lacks_room |=
+            x->engines[i] != NULL && tier_fetch_refuses_writes(shard->server->shards[i], shard->current);
     for (unsigned i = 0; x->lent != NULL && i < x->lent->key_count; i++)
         lacks_room |= x->lent->keys[i].read_error == REPLY_ERR_OOM;
     return lacks_room;

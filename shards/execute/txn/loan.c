@@ -16,7 +16,6 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/lend_key.h"
 #include "shards/execute/txn/watch.h"
@@ -246,10 +245,8 @@ static void loan_on_given_back(struct shard *shard, struct message *message) {
         next = loan->next_rider;
         lend_key_return(shard, &loan->set->request, key, loan->is_used);
         shard->eviction->lent_bytes -= loan->bytes;
-        wait_queue_note_returned(shard, key->db, key->key, key->hash);
         loan_end(shard, loan);
     }
-    wait_queue_serve_standalone(shard, false);
     key_locks_run_ready(shard, &shard->locks);
 }
 

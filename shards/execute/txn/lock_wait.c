@@ -223,9 +223,9 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
     }
     p->claim.request = &p->request;
     p->claim.on_ready = lock_wait_ready;
-    p->claim.can_wait_for_client =
-        count != 0 && !request_may_write(&p->request) && p->request.publish == NULL &&
-        !(p->request.flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_FROM_PRIMARY));
+    p->claim.can_wait_for_client = count != 0 && !request_may_write(&p->request) &&
+                                   p->request.publish == NULL &&
+                                   !(p->request.flags & (REQUEST_SHARES_CLOCK | REQUEST_FROM_PRIMARY));
     p->claim.waiter.use = use;
     p->claim.waiter.passing = lock_wait_passing(&p->request);
     keys_acquire(shard, &p->claim, hashes, count);
@@ -260,16 +260,8 @@ void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferr
                         deferred->request.flags & REQUEST_MAY_BE_LONG);
 }
 
-/* True for a blocking command whose only key is borrowed. With more keys it could be part of a cycle of waiting
- * requests that no recall ends. */
-static bool lock_wait_follows_loan(struct shard *shard, const struct request *r) {
-    uint64_t hash;
-    return (r->flags & (REQUEST_IS_AWAITED | REQUEST_ONE_KEY)) == REQUEST_IS_AWAITED &&
-           request_key_hashes(shard, r, &hash, 1) == 1 && key_locks_is_borrowed(&shard->locks, hash);
-}
-
-static enum lock_use lock_wait_use_of(struct shard *shard, const struct request *r) {
-    if ((lock_wait_is_unordered(r) && request_may_write(r)) || lock_wait_follows_loan(shard, r))
+static enum lock_use lock_wait_use_of(const struct request *r) {
+    if (lock_wait_is_unordered(r) && request_may_write(r))
         return LOCK_USE_UNORDERED;
     bool is_plain = r->command->scope == SCOPE_KEY || r->command->scope == SCOPE_SPLIT;
     return is_plain && (r->command->flags & CMD_READONLY) && !request_may_write(r) ? LOCK_USE_READ
@@ -286,6 +278,6 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
         buf_deinit(&error);
         return;
     }
-    lock_wait_queue(shard, deferred_new(shard, request), lock_wait_use_of(shard, request));
+    lock_wait_queue(shard, deferred_new(shard, request), lock_wait_use_of(request));
     key_locks_run_ready(shard, &shard->locks);
 }

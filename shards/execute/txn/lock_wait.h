@@ -7,8 +7,7 @@
  * the replies to all later writes of the shard, which is too costly behind a long command. So a
  * write with TRAIT_WAITS_UNORDERED waits *unordered*: it takes its place only when it gets its lock, as if it arrived
  * then. That is possible because its connection routes nothing more until it has run. If it cannot take a place then,
- * it is retried (txn_retry.h). A blocking command waits for a borrowed key in the same way. The workers of a job queue
- * would otherwise keep recalling the loans of its scripts (loan.h).
+ * it is retried (txn_retry.h).
  *
  * The caller holds the shard's baton. */
 #pragma once

@@ -199,39 +199,21 @@ void txn_global_safepoint(struct shard *shard) {
     baton_reacquire(&shard->baton);
 }
 
-/* Asks the other shards to release their batons at their next safepoint, or withdraws that. */
-static void txn_global_want(const struct shard *shard, const struct txn_global *txn, bool is_wanted) {
+static void txn_global_set_stopped_by(const struct txn_global *txn, struct shard *shard) {
     for (unsigned i = 0; i < txn->part_count; i++)
-        if (txn->parts[i].owner != shard)
-            atomic_store(&txn->parts[i].owner->is_wanted, is_wanted); /* I2 */
+        txn->parts[i].owner->stopped_by = shard;
 }
 
-/* Shards that have work are woken instead of visited, so that they do it in parallel. */
 static void txn_global_release_batons(struct shard *shard, const struct txn_global *txn) {
-    mem_use_heap(shard->engine.heap);
-    txn_global_want(shard, txn, false); /* before the next transaction can get its grants */
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        struct shard *other = txn->parts[i].owner;
-        other->stopped_by = NULL;
-        if (other == shard)
-            continue;
-        visit_finish(shard, other);
-        bool has_work = sequencer_release_baton(&other->sequencer, &other->baton);
-        visit_wake_owner(shard, other);
-        if (has_work)
-            visit_wake(shard, other);
-    }
+    struct shard_set all = server_all_shards(shard->server);
+    txn_global_set_stopped_by(txn, NULL);
+    visit_release_shards(shard, &all);
 }
 
 static void txn_global_take_batons(struct shard *shard, const struct txn_global *txn) {
-    txn_global_want(shard, txn, true);
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        struct shard *owner = txn->parts[i].owner;
-        for (unsigned spins = 0; owner != shard && !baton_poll(&owner->baton, BATON_VISITOR); spins++)
-            baton_pause(spins);
-        visit_set_clocks(shard, owner);
-        owner->stopped_by = shard;
-    }
+    struct shard_set all = server_all_shards(shard->server);
+    visit_stop_shards(shard, &all); /* I2 */
+    txn_global_set_stopped_by(txn, shard);
     held_usage_begin(shard);
     shard->server->actor = shard;
 }
@@ -318,24 +300,6 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn) {
     return true;
 }
 
-/* Serves the clients that a write has unblocked while all its reservations are entered, so that no later command can
- * overtake a BLMOVE between its shards. Such a move may unblock a client on a shard that has had its turn. */
-static void txn_global_serve_together(const struct shard *shard, const struct txn_global *txn) {
-    struct engine *engines[SHARDS_MAX];
-    for (bool has_served = true; has_served && !gate_is_loading(shard->server);) {
-        has_served = false;
-        for (const struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
-            if (!wait_queue_is_due(part->owner->wait_queue))
-                continue;
-            if (!has_served)
-                txn_global_list_engines(txn, engines);
-            has_served = true;
-            mem_use_heap(part->owner->engine.heap);
-            wait_queue_serve_stopped(part->owner, engines);
-        }
-    }
-}
-
 /* Serves the remaining unblocked clients of one shard. Their effects are the last in its reservation. */
 static void txn_global_serve_blocked(struct shard *owner) {
     mem_use_heap(owner->engine.heap);
@@ -417,6 +381,7 @@ static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
 /* Steps 3 to 5 of txn_global.h. Frees the transaction. */
 static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     struct server *server = shard->server;
+    struct shard_set all = server_all_shards(server);
     txn_global_take_batons(shard, txn);
     txn_global_set_clock(shard, txn);
     shard->global_txns->running = txn;
@@ -430,7 +395,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         txn_retry(shard, &txn->request);
     txn_global_set_clock(shard, txn);                /* for the clients that it has unblocked */
     if (is_done && request_may_write(&txn->request)) /* I4 */
-        txn_global_serve_together(shard, txn);
+        wait_queue_serve_together(server, &all, NULL, 0);
     for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_serve_blocked(txn->parts[i].owner);
     for (unsigned i = 0; i < txn->part_count; i++)

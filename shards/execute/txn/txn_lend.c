@@ -30,6 +30,7 @@
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
@@ -62,15 +63,14 @@ struct lend {
     uint64_t *hashes;      /* of `keys` */
     const char *names;     /* of `keys` */
     struct lent_effects *effects;
-    /* Set on return: the client that is now, or still, blocked on these keys; or NULL. */
+    /* Set on return: the client that is now blocked on these keys; or NULL. */
     struct blocked_client_part *blocked_part;
     size_t bytes;     /* entry sizes when lent; counted in the owner's lent_bytes */
     int64_t clock_ms; /* the owner's time when it lent the keys */
     uint64_t lsn;     /* what the reply depends on; set by the owner when it has its keys back */
     bool is_write;
-    bool has_changed;    /* a watched key has changed (EXEC) */
-    bool would_overtake; /* see wait_queue_would_overtake */
-    bool wants_done;     /* the coordinator holds the reply until it gets `lsn` */
+    bool has_changed; /* a watched key has changed (EXEC) */
+    bool wants_done;  /* the coordinator holds the reply until it gets `lsn` */
     /* This owner's place in the logs. That of part 0 also takes the command's effects for replicas. */
     struct effect_reservation reservation;
     struct key_claim claim;
@@ -88,7 +88,6 @@ struct txn_lend {
     struct lent_set set;    /* the keys, in the order of their owners; it has one owner for each lend */
     struct buf reply;
     size_t undelivered_bytes;       /* what `reply` adds to shard_conn.undelivered */
-    struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
     struct txn_lend_placed *placed; /* the borrower that has run already; else NULL */
     struct shard_random random;     /* the generators of a failed attempt */
     bool awaits_subscribers;        /* the borrower's subscribers are not locked yet */
@@ -255,8 +254,7 @@ ATTR_HOT_INLINE void txn_ask_owners(struct shard *shard, struct txn_lend *txn, c
     txn->claims.unfinished = &txn->pending;
 }
 
-static void txn_start(struct shard *shard, const struct request *r, struct blocked_client *retried,
-                      const struct retry_needs *needs) {
+void txn_lend_begin(struct shard *shard, const struct request *r, const struct retry_needs *needs) {
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
@@ -267,25 +265,13 @@ static void txn_start(struct shard *shard, const struct request *r, struct block
     }
     struct txn_lend *txn = txn_new(shard, r->multi != NULL && needs == NULL ? &r->multi->keys : &keys);
     key_list_deinit(&keys);
-    txn->retried = retried;
     if (UNLIKELY(needs != NULL))
         txn->random = needs->random;
     txn_ask_owners(shard, txn, r);
 }
 
-void txn_lend_begin(struct shard *shard, const struct request *request, const struct retry_needs *needs) {
-    txn_start(shard, request, NULL, needs);
-}
-
 void txn_lend_begin_attempt(struct shard *shard, const struct request *request, const struct key_list *keys) {
     txn_ask_owners(shard, txn_new(shard, keys), request);
-}
-
-/* Lends the keys of each blocked command that is due. If another client was faster, the command stays blocked. */
-void txn_lend_retry_blocked(struct shard *shard) {
-    struct blocked_client *retried;
-    while ((retried = blocking_take_due(shard)) != NULL)
-        txn_start(shard, &retried->request, retried, NULL);
 }
 
 /* ---- the place of a borrower ---- */
@@ -322,10 +308,17 @@ void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed,
                     const struct shard_set *subscribers) {
     struct key_list keys;
     key_list_init(&keys);
-    for (const struct loan *loan = placed->loans->first; loan != NULL; loan = loan->next)
+    struct wake_plan wakes;
+    wake_plan_init(&wakes);
+    for (const struct loan *loan = placed->loans->first; loan != NULL; loan = loan->next) {
+        const struct lent_key *key = &loan->late.key;
         if (loan->is_used)
-            key_list_push(&keys,
-                          (struct key_ref){loan->late.key.key, loan->late.key.db, loan->lender->index, true});
+            key_list_push(&keys, (struct key_ref){key->key, key->db, loan->lender->index, true});
+        if (loan->is_used && key->is_ready && key->entry != NULL)
+            wake_plan_add_key(&wakes, shard->server, key->hash);
+    }
+    struct conn *conn = placed->request.to.conn;
+    bool needs_serving = txn_serve_prepare(conn, &placed->request, &wakes);
     struct txn_lend *txn = txn_new(shard, &keys);
     key_list_deinit(&keys);
     for (const struct lent_key *key = txn->set.keys; key < txn->set.keys + txn->set.key_count; key++) {
@@ -340,6 +333,7 @@ void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed,
     txn->awaits_subscribers =
         txn->request.publish != NULL && publish_txn_lock(shard, txn->request.publish, runner);
     atomic_init(&txn->pending, txn->set.owner_count);
+    txn_serve_follow(shard, conn, &wakes, needs_serving);
 }
 
 /* Commits or rolls back the borrower, and takes over its keys, effects and reply. */
@@ -377,8 +371,6 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
         lock_wait_evict(shard, lend->txn->request.db, &claim->waiter, &lend->reservation);
     if (UNLIKELY(lend->txn->request.multi != NULL))
         lend->has_changed = !watch_take_all(lend->txn->request.multi, shard);
-    if (UNLIKELY(lend->txn->request.flags & REQUEST_MAY_BLOCK) && lend->txn->retried == NULL)
-        lend->would_overtake = wait_queue_would_overtake(shard, &lend->txn->request);
     for (struct lent_key *key = lend->keys, *end = key + lend->key_count; key != end; key++) {
         dcheck(key_locks_is_held_by(&shard->locks, key->hash, &claim->waiter));            /* I1 */
         lend->bytes += lend_key_take(shard, &lend->txn->request, key, &lend->reservation); /* I2 */
@@ -445,25 +437,20 @@ static void txn_set_clock(struct shard *shard, const struct txn_lend *txn) {
         shard_set_clock(shard, clock_ms * 1000);
 }
 
-/* Attaches each part of the blocked client to its owner's lend. In a new client, part->owner is still an index into
- * the lends. */
-static void txn_attach_parts(struct txn_lend *txn, struct blocked_client *w, bool is_new) {
-    for (unsigned p = 0; p < w->part_count; p++) {
-        struct blocked_client_part *part = &w->parts[p];
-        for (unsigned i = 0; i < txn->set.owner_count; i++) {
-            struct lend *lend = &txn->lends[i];
-            if (lend->blocked_part || (is_new ? part->owner != i : part->owner != lend->owner))
-                continue;
-            part->owner = lend->owner;
-            lend->blocked_part = part;
-            break;
-        }
+/* Attaches each part of a new blocked client to its owner's lend. Until now, part->owner was an index into the
+ * lends. */
+static void txn_attach_parts(struct txn_lend *txn, struct blocked_client *w) {
+    for (struct blocked_client_part *part = w->parts; part < w->parts + w->part_count; part++) {
+        txn->lends[part->owner].blocked_part = part;
+        part->owner = txn->lends[part->owner].owner;
     }
 }
 
-static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, int64_t *retry_at_ms) {
-    struct call call = {
-        .request = &txn->request, .reply = &txn->reply, .keys.lent = &txn->set, .retry_at_ms = retry_at_ms};
+static enum call_result txn_call(struct shard *shard, struct txn_lend *txn) {
+    if ((txn->request.flags & REQUEST_MAY_BLOCK) &&
+        blocking_refuses_closed(shard, &txn->request, &txn->reply))
+        return CALL_DONE;
+    struct call call = {.request = &txn->request, .reply = &txn->reply, .keys.lent = &txn->set};
     struct effect_reservation none = {0}; /* the effects for the AOF go to the lent set */
     effect_reservation_enter_txn(shard, &none, &txn->lends[0].reservation);
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
@@ -475,26 +462,10 @@ static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, int6
     enum call_result result = call_run(shard, &call);
     if (is_retry)
         txn_retry_swap_random(shard, &txn->random);
-    if (retry_at_ms == NULL)
-        turn_learn(shard, &txn->request, shard->ticks - begun);
+    turn_learn(shard, &txn->request, shard->ticks - begun);
     shard->host.arg_blobs = outer_blobs;
     effect_reservation_leave(shard);
     return result;
-}
-
-/* Like txn_call, for a blocked command that is retried. Also returns CALL_BLOCKED if another shard is serving the
- * client or has done so. */
-static enum call_result txn_call_again(struct shard *shard, struct txn_lend *txn) {
-    struct blocked_client *w = txn->retried;
-    if (!blocked_client_claim(w))
-        return CALL_BLOCKED;
-    txn_attach_parts(txn, w, false);
-    if (!wait_queue_admit(shard, w, &txn->reply))
-        return CALL_DONE;
-    if (txn_call(shard, txn, &w->retry_at_ms) == CALL_DONE)
-        return CALL_DONE;
-    must(!blocked_client_release(w)); /* no contention: all its keys are lent here */
-    return CALL_BLOCKED;
 }
 
 static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source_count) {
@@ -507,34 +478,23 @@ static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source
                          source_count != 0 ? sources : NULL, source_count);
 }
 
-/* The part of an owner whose blocked clients must be served before this command, or NULL. */
-static const struct lend *txn_find_overtaken(const struct txn_lend *txn) {
-    for (unsigned i = 0; (txn->request.flags & REQUEST_MAY_BLOCK) && i < txn->set.owner_count; i++)
-        if (txn->lends[i].would_overtake)
-            return &txn->lends[i];
-    return NULL;
-}
-
 /* On the coordinator, once all keys have arrived: runs the handler, returns the keys, and replies unless it must wait
  * for the owners. */
 static void txn_run(struct shard *shard, struct message *message) {
     struct txn_lend *txn = CONTAINER_OF(message, struct txn_lend, message);
     txn_prefetch_for_coordinator(txn);
-    struct blocked_client *retried = txn->retried;
     struct conn *conn = txn->request.to.conn;
     for (unsigned i = 0; txn->request.multi != NULL && i < txn->set.owner_count; i++)
         txn->request.multi->has_changed |= txn->lends[i].has_changed;
     txn_set_clock(shard, txn);
-    const struct lend *overtaken = txn_find_overtaken(txn);
-    enum call_result result = CALL_RETRY;
-    if (UNLIKELY(txn->placed != NULL))
-        result = txn_finish_borrower(shard, txn);
-    else if (LIKELY(overtaken == NULL))
-        result = retried ? txn_call_again(shard, txn) : txn_call(shard, txn, NULL);
+    enum call_result result =
+        UNLIKELY(txn->placed != NULL) ? txn_finish_borrower(shard, txn) : txn_call(shard, txn);
     struct blocked_client *newly_blocked =
-        !retried && result == CALL_BLOCKED ? wait_queue_take_newly_blocked(shard->wait_queue) : NULL;
+        result == CALL_BLOCKED ? wait_queue_take_newly_blocked(shard->wait_queue) : NULL;
     if (newly_blocked)
-        txn_attach_parts(txn, newly_blocked, true);
+        txn_attach_parts(txn, newly_blocked);
+    else if (txn->request.flags & REQUEST_MAY_BLOCK)
+        wake_index_remove(shard->server, conn);
     publish_txn_end(shard, txn->request.publish);
     txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0, false);
     /* Invalidations leave the owners when the keys return, and must reach the client before any later reply. */
@@ -542,13 +502,9 @@ static void txn_run(struct shard *shard, struct message *message) {
     txn_return_keys(shard, txn, wants_done);
     if (newly_blocked)
         blocking_begin(shard, newly_blocked); /* may send cancel messages, which must follow the parts */
-    if (retried)
-        blocking_txn_ran(shard, retried, result == CALL_DONE);
     if (wants_done)
         return;
-    if (UNLIKELY(overtaken != NULL))
-        txn_retry_after_blocked(shard, &txn->request, overtaken->owner);
-    else if (UNLIKELY(result == CALL_RETRY))
+    if (UNLIKELY(result == CALL_RETRY))
         txn_retry(shard, &txn->request);
     else if (result == CALL_DONE)
         txn_reply(shard, txn, 0);
@@ -577,16 +533,14 @@ static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
         const struct lent_key *key = &lend->keys[i];
         if (key->is_ready)
             wait_queue_note_ready(shard, key->db, key->key, key->hash);
-        else
-            wait_queue_note_returned(shard, key->db, key->key, key->hash);
     }
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
     effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_AFTER);
     if (lend->reservation.aof != NULL)
-        wait_queue_serve(shard);
+        wait_queue_serve_after(shard, &lend->txn->request);
     else
-        wait_queue_serve_standalone(shard, true);
+        wait_queue_serve_standalone(shard, &lend->txn->request);
     effect_reservation_leave(shard);
 }
 

@@ -54,6 +54,3 @@ struct txn_lend_placed {
 /* Gives the request its place in the serial order, as a transaction whose keys are lent already. Takes the request and
  * the loans that it has used, and locks the subscribers of these shards. Only on the coordinator's own thread. */
 void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed, const struct shard_set *subscribers);
-
-/* Retries the blocked commands that are due and need keys of several shards. Once per event loop iteration. */
-void txn_lend_retry_blocked(struct shard *shard);

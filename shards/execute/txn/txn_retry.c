@@ -1,7 +1,7 @@
 /* txn_retry.c: rolls back a failed attempt and starts the next.
  *
  * A request is not retried for ever. Its failures are counted, unless it has given way to older borrowers (loan.h) or
- * to the gate. A blocking command fails again only after another client has been served.
+ * to the gate.
  *
  * After its second recall, a borrower's keys are lent to it as if it had declared them, and that cannot be recalled.
  * This third run needs all the names, so the second *puts off* a recall: it keeps its loans, runs to its end, and is
@@ -22,12 +22,10 @@
 #include "core/search/catalog/search_catalog.h"
 #include "net/conn_user.h"
 #include "shards/execute/acl/acl_enforce.h"
-#include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/txn/escalations.h"
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/execute/txn/txn_counters.h"
-#include "shards/execute/txn/txn_pop.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
@@ -122,6 +120,9 @@ static void tell_observers(struct shard *shard, bool is_kept) {
 
 void txn_retry_end_attempt(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
+    /* A borrower's keys are known when it takes its place, so a serving transaction can follow it. */
+    if (wait_queue_is_due(shard->wait_queue) && undo->x->lent == NULL && wait_queue_lacks_txn(shard))
+        undo_fail(undo, UNDO_NEEDS_KEY);
     bool is_kept = !undo_has_failed(undo);
     undo->x->needs_retry = !is_kept;
     if (is_kept)
@@ -161,7 +162,7 @@ void txn_retry(struct shard *shard, const struct request *request) {
     *shard->next_retry = (struct retry_needs){0};
     struct retry_needs *needs = &retry->needs;
     if (needs->method == RETRY_UNSAID)
-        needs->method = request->flags & REQUEST_ONE_KEY ? RETRY_AS_PLANNED : RETRY_STOP;
+        needs->method = RETRY_STOP;
     else if ((!needs->is_blameless && ++retry->deferred->request.retry_count > TXN_RETRY_COUNT_MAX) ||
              (needs->method == RETRY_BORROW && (request->flags & REQUEST_FROM_PRIMARY)))
         needs->method = RETRY_STOP;
@@ -172,32 +173,6 @@ void txn_retry(struct shard *shard, const struct request *request) {
 void txn_retry_as_planned(struct shard *shard, const struct request *request) {
     *shard->next_retry = (struct retry_needs){.method = RETRY_AS_PLANNED, .is_blameless = true};
     txn_retry(shard, request);
-}
-
-/* A retry that first waits for blocked clients. */
-struct following_retry {
-    struct txn_retry retry; /* first, so that txn_retry_free frees the whole */
-    struct wait_queue_follower follower;
-};
-
-static void on_blocked_served(struct shard *shard, struct wait_queue_follower *follower) {
-    struct txn_retry *retry = &CONTAINER_OF(follower, struct following_retry, follower)->retry;
-    retry->message.run = on_retry;
-    shard_send(shard, retry->deferred->request.to.coordinator, &retry->message);
-}
-
-static void follow_blocked(struct shard *shard, struct message *message) {
-    struct following_retry *following = CONTAINER_OF(message, struct following_retry, retry.message);
-    wait_queue_follow(shard, &following->retry.deferred->request, &following->follower);
-}
-
-void txn_retry_after_blocked(struct shard *shard, const struct request *request, unsigned owner) {
-    struct following_retry *following = mem_alloc_uncounted(sizeof *following);
-    *following = (struct following_retry){
-        .retry = {.message.run = follow_blocked, .deferred = deferred_new(shard, request)},
-        .follower.resume = on_blocked_served};
-    following->retry.deferred->request.flags &= (uint16_t)~REQUEST_ONE_KEY;
-    shard_send(shard, owner, &following->retry.message);
 }
 
 /* ---- on the coordinator ---- */
@@ -238,20 +213,9 @@ static void refuse(struct shard *shard, const struct request *r, struct bytes re
 static bool admit(struct shard *shard, struct request *r, struct bytes refusal) {
     if (!admit_user(shard, r))
         return false;
-    if (refusal.len != 0) {
+    if (refusal.len != 0)
         refuse(shard, r, refusal);
-        return false;
-    }
-    if (!(r->flags & (REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)))
-        return true;
-    if (r->to.conn->close_asap) { /* the pop would take an element that nobody receives */
-        lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_UNBLOCKED));
-        return false;
-    }
-    if (r->flags & REQUEST_ONE_KEY)
-        txn_pop_note_miss(shard, r);
-    r->flags &= (uint16_t)~REQUEST_ONE_KEY;
-    return true;
+    return refusal.len == 0;
 }
 
 bool txn_retry_may_start(struct shard *shard, struct request *r) {
@@ -266,10 +230,8 @@ bool txn_retry_may_start(struct shard *shard, struct request *r) {
 }
 
 struct txn_retry *txn_retry_take_due(struct shard *shard) {
-    if (UNLIKELY(client_pause_take_recheck(shard))) {
+    if (UNLIKELY(client_pause_take_recheck(shard)))
         link_move_all(&shard->retries, &shard->postponed_retries);
-        blocking_resume_retries(shard);
-    }
     LINK_POP_EACH (struct txn_retry, retry, &shard->retries, link) {
         struct request *r = &retry->deferred->request;
         struct buf refusal = {0};
@@ -278,11 +240,8 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
         if (retry->needs.is_killed) {
             BUF_PUT_LIT(&refusal, TXN_RETRY_KILLED);
         } else if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {
-            retry->has_waited = true;
             link_push_back(&shard->postponed_retries, &retry->link);
             continue;
-        } else if (retry->has_waited && refusal.len == 0 && gate_request_is_cancelled(r)) {
-            buf_put_bytes(&refusal, reply_err_text(REPLY_ERR_UNBLOCKED));
         }
         bool is_admitted = admit(shard, r, buf_bytes(&refusal));
         buf_deinit(&refusal);
@@ -305,5 +264,5 @@ void txn_retry_tick(struct shard *shard) {
 }
 
 bool txn_retry_has_postponed(const struct shard *shard) {
-    return !link_is_empty(&shard->postponed_retries) || blocking_has_postponed_retries(shard);
+    return !link_is_empty(&shard->postponed_retries);
 }

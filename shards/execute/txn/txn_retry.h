@@ -4,13 +4,12 @@
  *   a script, or an EXEC with one, on its keys    it needs another shard       as a borrower (txn_borrow.h)
  *                                                 it needs a cold value        as a borrower
  *                                                 it needs a locked key        on its owner, under the shard lock
+ *                                                 it wakes a blocked move      as a borrower
  *   a borrower                                    a used key is recalled       as a borrower; then on lent keys
  *   either of these                               it needs all keys            as a global transaction
  *                                                 it changes state in Lua      as a global transaction
  *   a SORT with patterns, on its keys             it needs another key         as a borrower
  *   a command with linked keys (linked_keys.h)    it needs one elsewhere       with those keys lent too
- *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
- *   a write that may block (wait_queue.h)         it would overtake a client   after that client has been served
  *   a write that waits unordered (lock_wait.h)    it cannot take a place       on its owner, waiting in order
  *   a long read (incremental.c)                   its value has changed        on its owner
  *
@@ -61,7 +60,6 @@ struct txn_retry {
     struct deferred *deferred;
     struct retry_needs needs;
     struct exec_write_step write_step; /* with REQUEST_IS_REPEATED */
-    bool has_waited;                   /* the gate has postponed it */
 };
 
 /* False if no request can lack a key, because there is one shard and all values are in RAM. */
@@ -88,10 +86,6 @@ void txn_retry(struct shard *shard, const struct request *request);
 
 /* Like txn_retry, for a request that needs nothing but a new place in the serial order. */
 void txn_retry_as_planned(struct shard *shard, const struct request *request);
-
-/* Like txn_retry, for a request that has not run because wait_queue_would_overtake was true on shard `owner`. The copy
- * waits there until the blocked clients have been served. */
-void txn_retry_after_blocked(struct shard *shard, const struct request *request, unsigned owner);
 
 /* On the coordinator: takes a request that runs in write steps (route_write_steps.h), and queues its next
  * write step. */

@@ -152,7 +152,7 @@ bool audience_postpone(struct shard *shard, struct conn *conn, const struct conn
 }
 
 void audience_note_routed(const struct shard *shard, struct conn *conn, const struct request *r) {
-    if (UNLIKELY(r->flags & REQUEST_IS_AWAITED)) {
+    if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK)) {
         audience_enable(shard, AUDIENCE_BLOCKED);
         intake_note_blocking(conn);
     } else if (UNLIKELY(route_is_push(r->command))) {

@@ -18,7 +18,6 @@
 /* Where a request runs, in order of increasing cost. */
 enum plan_method {
     PLAN_ONE_SHARD, /* on the owner of all its keys */
-    PLAN_POP,       /* a blocking pop, on the owner of one key (txn_pop.h) */
     PLAN_FAN_OUT,   /* on each owner, for its keys (fanout.h) */
     PLAN_ONE_PHASE, /* each command of EXEC on its own shard (txn_one_phase.h) */
     PLAN_PUBLISHING, /* on the owner of all its keys, with other shards' subscribers locked (txn_publishing.h) */
@@ -32,7 +31,7 @@ struct plan_needs {
     unsigned coordinator;
     unsigned owner;               /* the owner of the first key; the coordinator if there is no key */
     struct shard_set subscribers; /* shards with subscribers that the request publishes to */
-    /* How the request can run without bringing its keys together: PLAN_POP, PLAN_FAN_OUT or PLAN_ONE_PHASE.
+    /* How the request can run without bringing its keys together: PLAN_FAN_OUT or PLAN_ONE_PHASE.
      * PLAN_ONE_SHARD means that it cannot be split. */
     enum plan_method split;
     bool has_other_owners; /* some key does not belong to `owner` */

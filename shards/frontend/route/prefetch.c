@@ -9,6 +9,7 @@
 #include "core/command/command_names.h"
 #include "core/exec/exec.h"
 #include "core/resp/resp_lookahead.h"
+#include "shards/execute/blocking/wake_index.h"
 #include "shards/frontend/route/audience.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/cycles.h"
@@ -75,7 +76,7 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
                      command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)) &&
                      !command_has(c, TRAIT_FOLLOWS_LINKS | TRAIT_WAITS_UNORDERED),
         .needs =
-            (uint16_t)(audience_kinds_of(c) |
+            (uint16_t)(audience_kinds_of(c) | (wake_index_may_wake(c) ? PREFETCH_NEEDS_WAKES : 0) |
                        (command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
                        (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0) |
                        (command_has(c, TRAIT_IGNORES_VALUES) && p->argc <= 3 ? 0 : PREFETCH_NEEDS_VALUES) |
@@ -126,6 +127,18 @@ static void prefetch_restrict_for_replica(const struct shard *shard, struct conn
 ATTR_NOINLINE static void prefetch_restrict_for_readers(struct conn_window *window) {
     for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
         p->is_simple = p->is_simple && !repl_relay_needs_8_12(p->command, p->argc, p->argv);
+}
+
+/* Sends the writes that may need a serving transaction (txn_serve.h) to the slow path. That goes through the outbox, so
+ * the rest of a short pipeline must too. */
+ATTR_NOINLINE static void prefetch_restrict_for_wakes(const struct shard *shard, struct conn_window *window) {
+    for (struct conn_request *p = window->requests; p < window->requests + window->count; p++) {
+        if (!p->has_hash || !wake_index_may_need(shard->server, p->command, p->hash))
+            continue;
+        p->is_simple = false;
+        if (window->pipeline != NULL && shard->server->shard_count > 1)
+            window->pipeline->may_spread = window->pipeline->is_short;
+    }
 }
 
 /* Sends the commands that a shard port redirects to the slow path. */
@@ -224,5 +237,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         needs |= audience_look_ahead(shard, conn);
     shard->prefetch->must_wait =
         audience_matters(shard, needs) ? audience_check_window(shard, conn, needs) : NULL;
+    if (needs & PREFETCH_NEEDS_WAKES) /* after the other shards have routed what this window has waited for */
+        prefetch_restrict_for_wakes(shard, window);
     shard->ticks = cycles_now();
 }

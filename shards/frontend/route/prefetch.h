@@ -19,6 +19,7 @@ enum prefetch_need {
     PREFETCH_NEEDS_VALUES = 1 << 3,   /* the command, or one of its options, may read a value */
     PREFETCH_NEEDS_CLOCK = 1 << 4,    /* command_uses_clock */
     PREFETCH_NEEDS_ROUTING = 1 << 5, /* the command is not simple, so it may need more than its key's owner */
+    PREFETCH_NEEDS_WAKES = 1 << 6,   /* the command may wake a blocked client */
 };
 
 /* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */

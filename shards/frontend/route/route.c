@@ -41,6 +41,7 @@
 
 #include "net/conn_user.h"
 #include "shards/cluster/migration/migration.h"
+#include "shards/execute/blocking/wake_index.h"
 #include "shards/execute/scripts/script_busy.h"
 #include "shards/execute/scripts/scripting.h"
 #include "shards/execute/txn/execute.h"
@@ -284,9 +285,7 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
         route_reply_scratch(shard, conn, 0);
         return;
     }
-    struct shard_set all = server_all_shards(shard->server);
-    route_open_ordered(shard, conn, r);
-    fanout_multicast(shard, r, &all);
+    route_to_all(shard, conn, r);
 }
 
 /* Routes PUBLISH to the shards that may have subscribers, or runs it locally if there are none. */
@@ -434,12 +433,14 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
                        const struct conn_request *parsed) {
     if (UNLIKELY(r->command->flags & CMD_BLOCKING) && !(r->flags & REQUEST_FROM_PRIMARY) &&
         route_wait_holds_later(r))
-        r->flags |= REQUEST_IS_AWAITED | (r->command->flags & CMD_WRITE ? REQUEST_MAY_BLOCK : 0);
+        wake_index_add(shard, conn, r);
     bool uses_clock = route_wait_uses_clock(conn, r);
     switch (r->command->scope) {
     case SCOPE_KEY:
         if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
             route_linked(shard, conn, r, parsed);
+        else if (parsed->has_hash && wake_index_may_need(shard->server, r->command, parsed->hash))
+            route_planned(shard, conn, r);
         else
             route_key(shard, conn, r, parsed);
         break;

@@ -23,6 +23,9 @@ void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct req
 /* Routes a multi-key command, a script or EXEC the way that plan.h chooses. SCOPE_NODE stops all shards. */
 void route_planned(struct shard *shard, struct conn *conn, struct request *request);
 
+/* Sends a command to every shard. */
+void route_to_all(struct shard *shard, struct conn *conn, struct request *request);
+
 /* Sets request->to, with a new reply position, for a command that is sent in an ordered multicast. */
 void route_open_ordered(struct shard *shard, struct conn *conn, struct request *request);
 

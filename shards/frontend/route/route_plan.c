@@ -15,9 +15,9 @@
 #include "shards/execute/txn/txn_global.h"
 #include "shards/execute/txn/txn_lend.h"
 #include "shards/execute/txn/txn_one_phase.h"
-#include "shards/execute/txn/txn_pop.h"
 #include "shards/execute/txn/txn_publishing.h"
 #include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/txn/txn_serve.h"
 #include "shards/frontend/route/plan.h"
 #include "shards/frontend/route/route_scan.h"
 #include "shards/frontend/route/route_write_steps.h"
@@ -45,7 +45,6 @@ struct planned {
     uint64_t hint_id;  /* with a subject: see borrow_hints.h */
     bool is_predicted; /* the script is tried on `expected`, and not on its declared keys */
     struct expected_keys expected; /* valid with is_predicted */
-    int pop_key;                   /* with PLAN_POP: the key to try */
 };
 
 /* ---- what a request needs ---- */
@@ -148,8 +147,6 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
     }
     if (r->command->merge != MERGE_NONE)
         needs->split = PLAN_FAN_OUT;
-    else if (needs->has_other_owners && (p->pop_key = txn_pop_choose_key(shard, r, &p->keys)) >= 0)
-        needs->split = PLAN_POP;
     if (LIKELY(r->command->group != GROUP_SCRIPTING))
         return;
     struct scripting_plan script = scripting_plan(shard, r->command, r->argc, r->argv);
@@ -289,7 +286,6 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
 /* Fills `p` for the request. Call planned_deinit afterwards. */
 static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
     p->request = r;
-    p->pop_key = -1;
     p->retry = NULL;
     p->is_predicted = false;
     p->subject = p->hint_id = 0;
@@ -337,7 +333,6 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
         r->publish = publish_txn_new(&p->needs.subscribers);
     switch (method) {
     case PLAN_ONE_SHARD: lock_wait_send(shard, p->needs.owner, deferred_new(shard, r), 0); break;
-    case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
     case PLAN_FAN_OUT: fanout_split(shard, r, p->keys.count); break;
     case PLAN_ONE_PHASE:
         r->user = 0; /* the parts check no permissions; see is_allowed_in_advance */
@@ -358,13 +353,39 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
     }
 }
 
+static void add_woken_keys(const struct shard *shard, const struct key_list *keys, struct wake_plan *wakes) {
+    for (unsigned i = 0; i < keys->count; i++)
+        wake_plan_add_key(wakes, shard->server, keyhash_hash(keys->items[i].name, shard->engine.hash_seed));
+}
+
+/* Finds the blocked clients' keys that the request may fill. A global transaction serves them itself, and a borrower
+ * knows them only when it takes its place. */
+static void find_woken(const struct shard *shard, const struct planned *p, enum plan_method method,
+                       struct wake_plan *wakes) {
+    wake_plan_init(wakes);
+    if (method == PLAN_GLOBAL || method == PLAN_BORROW || !request_may_write(p->request))
+        return;
+    wake_plan_add_request(wakes, shard, p->request);
+    if (UNLIKELY(p->is_predicted))
+        add_woken_keys(shard, &p->expected.list, wakes);
+    if (LIKELY(p->retry == NULL))
+        return;
+    struct key_list lent = {};
+    txn_retry_list_keys(&p->retry->keys, shard->server, &lent);
+    add_woken_keys(shard, &lent, wakes);
+    key_list_deinit(&lent);
+}
+
 void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     struct planned p;
     find_needs(shard, r, &p);
     struct plan plan = plan_choose(&p.needs);
-    bool tries_first_key = plan.method == PLAN_POP && p.pop_key == 0; /* no other owner has to be asked */
-    if (plan.method == PLAN_ONE_SHARD || tries_first_key) {
-        r->flags |= tries_first_key ? REQUEST_ONE_KEY : 0;
+    struct wake_plan wakes;
+    find_woken(shard, &p, plan.method, &wakes);
+    bool needs_serving = txn_serve_prepare(conn, r, &wakes);
+    if (needs_serving)
+        route_note_ordered(shard, conn);
+    if (plan.method == PLAN_ONE_SHARD) {
         route_to(shard, conn, p.needs.owner, r);
     } else {
         route_open_ordered(shard, conn, r);
@@ -373,9 +394,21 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
             turn_note_txn(shard, r, p.needs.owner);
         plan.sets_wait_position |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
     }
+    txn_serve_follow(shard, conn, &wakes, needs_serving);
     if (plan.sets_wait_position && !(INJECTED(NO_RETRY_WAIT) && r->command->group == GROUP_SCRIPTING))
         conn->wait_position = conn->order.next;
     planned_deinit(&p);
+}
+
+void route_to_all(struct shard *shard, struct conn *conn, struct request *r) {
+    struct shard_set all = server_all_shards(shard->server);
+    struct wake_plan wakes;
+    wake_plan_init(&wakes);
+    wake_plan_add_request(&wakes, shard, r);
+    bool needs_serving = txn_serve_prepare(conn, r, &wakes);
+    route_open_ordered(shard, conn, r);
+    fanout_multicast(shard, r, &all);
+    txn_serve_follow(shard, conn, &wakes, needs_serving);
 }
 
 static void start_again(struct shard *shard, struct txn_retry *retry) {
@@ -390,7 +423,13 @@ static void start_again(struct shard *shard, struct txn_retry *retry) {
     /* An attempt has lacked a key. The calls that arrive before this one has succeeded need not fail too. */
     if (p.needs.borrows && retry->needs.age == 0)
         borrow_hints_get(&shard->borrowers->hints, p.hint_id)->credit = BORROW_HINTS_CREDIT;
-    start(shard, &p, retry->needs.method == RETRY_STOP ? PLAN_GLOBAL : plan_choose(&p.needs).method);
+    enum plan_method method = retry->needs.method == RETRY_STOP ? PLAN_GLOBAL : plan_choose(&p.needs).method;
+    struct conn *conn = p.request->to.conn;
+    struct wake_plan wakes;
+    find_woken(shard, &p, method, &wakes);
+    bool needs_serving = txn_serve_prepare(conn, p.request, &wakes);
+    start(shard, &p, method);
+    txn_serve_follow(shard, conn, &wakes, needs_serving);
     planned_deinit(&p);
 }
 

@@ -144,7 +144,7 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
     },
     [GATE_FOR_BLOCKING] = {[GATE_DEMOTED] = REFUSE(WRITES, READONLY)},
     /* A client that its waking command serves at once shares that command's place, and is only asked for a refusal.
-     * Any other waits by returning to its coordinator, which then decides as for a retry. */
+     * For any other, the serving transaction waits (txn_serve.h). */
     [GATE_FOR_UNBLOCKED] = {
         [GATE_SUPERSEDED] = REFUSE(WRITES, SUPERSEDED),
         REFUSE_NEW_WRITES,

@@ -181,11 +181,5 @@ enum gate_verdict gate_request_check(struct shard *shard, enum gate_caller calle
     return gate_refuses(shard, caller, flags, error) ? GATE_REFUSE : GATE_RUN;
 }
 
-bool gate_request_is_cancelled(const struct request *r) {
-    const struct conn *conn = r->to.conn;
-    bool is_last = conn->input.query.len == conn->input.query_start;
-    return command_has(r->command, TRAIT_BLOCKING_POP) && conn->is_abandoned && is_last;
-}
-
 #undef SERVER_PAUSES
 #undef KEY_PAUSES

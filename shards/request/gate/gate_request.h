@@ -35,7 +35,3 @@ void gate_request_resume(struct shard *shard);
  * run. `error` is as for gate_check. */
 enum gate_verdict gate_request_check(struct shard *shard, enum gate_caller caller,
                                      const struct request *request, struct buf *error);
-
-/* True if an admitted request that has waited at the gate must not run any more, because it would pop an element for a
- * client that has left. On its coordinator. */
-bool gate_request_is_cancelled(const struct request *request);

@@ -40,7 +40,7 @@
 #include "shards/execute/txn/locked_expiry.h"
 #include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_global.h"
-#include "shards/execute/txn/txn_lend.h"
+#include "shards/execute/txn/txn_serve.h"
 #include "shards/frontend/clients/accept.h"
 #include "shards/frontend/clients/conn_move.h"
 #include "shards/frontend/route/route.h"
@@ -248,9 +248,9 @@ static void event_loop_run_inbox(struct shard *shard) {
     accept_open_pending(shard);
     scatter_gather_run_waiting(shard);
     txn_global_run_due(shard);
+    txn_serve_run_due(shard);
     event_loop_resume_conns(shard);
     route_retry_due(shard);
-    txn_lend_retry_blocked(shard);
 }
 
 /* Step 3, for clients and for the streams from a primary or a migrating node. */
@@ -304,7 +304,7 @@ ATTR_NOINLINE static void event_loop_run_borrowers(struct shard *shard) {
 static void event_loop_serve_blocked(struct shard *shard) {
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
-    wait_queue_serve_standalone(shard, false);
+    wait_queue_serve_standalone(shard, NULL);
     outbox_notify(shard);
 }
 

@@ -4,6 +4,7 @@
  * that has not started. Where all features must finish one step before any begins the next, the steps are separate
  * events. */
 #include "shards/server/lifecycle/features.h"
+#include "shards/execute/blocking/wake_index.h"
 #include "shards/request/waiting/reply_limit.h"
 
 #include "core/base/mem.h"

@@ -139,6 +139,7 @@ static void server_conn_closing(struct conn *conn) {
 
 static void server_conn_gone(struct conn *conn) {
     multi_free(conn);
+    blocking_conn_gone(conn);
     repl_link_conn_gone(conn);
     migration_conn_gone(conn);
     cold_budget_free_client(conn);

@@ -175,6 +175,13 @@ static bool read_prepare(struct tier_read *read) {
     return true;
 }
 
+/* True in a global or a serving transaction. Only these write under a shard lock that no waiting request holds. */
+static bool read_is_in_stop(const struct shard *shard) {
+    bool is_serving =
+        key_locks_has_shard_lock(&shard->locks) && shard->holder == NULL && shard->reservation != NULL;
+    return is_serving || shard_stops_all(shard);
+}
+
 static void read_count_blocking(const struct tier_read *read, bool is_first) {
     const struct tier *tier = read->tier;
     uint64_t *counters = tier->shard->engine.counters;
@@ -184,7 +191,7 @@ static void read_count_blocking(const struct tier_read *read, bool is_first) {
     counters[COUNTER_flash_stalling_reads]++;
     counters[COUNTER_flash_stalls] += is_first;
     counters[COUNTER_flash_unexpected_reads] +=
-        !read->is_expected && !shard_stops_all(tier->shard) && !tier->is_in_blocking_pass;
+        !read->is_expected && !read_is_in_stop(tier->shard) && !tier->is_in_blocking_pass;
 }
 
 /* The only place where a thread waits for reads. Does those that are not split, at most IO_READ_BATCH_MAX. */

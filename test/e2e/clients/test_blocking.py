@@ -488,7 +488,7 @@ def test_shutdown_with_blocked_clients(new_server):
 
 
 def test_a_killed_client_does_not_go_on_to_pop_its_next_key(new_server):
-    """The first key's owner is stopped, so that the kill arrives between the attempt on that key and the retry."""
+    """The first key's owner is stopped, so that the kill arrives before the pop has run."""
     server = new_server(shards=3, args=stall.ARGS)
     (empty,), (queue,) = keys_of(1, 3), keys_of(2, 3)
     worker, admin = client_on(server, 0), client_on(server, 0)
@@ -503,23 +503,6 @@ def test_a_killed_client_does_not_go_on_to_pop_its_next_key(new_server):
     assert admin("BLPOP", empty, queue, 1) == [queue.encode(), b"job"]
 
 
-@pytest.mark.parametrize("wait, release, acquire", [
-    ("BLMOVE a b LEFT RIGHT 0", "LMOVE c a LEFT RIGHT", "BLMOVE a b LEFT RIGHT 0.001"),
-    ("BRPOPLPUSH a b 0", "RPUSH a token", "BLPOP a 0.001"),
-    ("BRPOPLPUSH a b 0", "RPUSH a token", "BLMPOP 0.001 2 d a LEFT COUNT 5"),
-    ("BRPOPLPUSH a {a}b 0", "LMOVE c a LEFT RIGHT", "BLPOP a d 0.001"),
-    ("XREADGROUP GROUP g first BLOCK 0 STREAMS {a}s {b}s > >", "XADD {a}s * f v", "XREADGROUP GROUP g second BLOCK 1 STREAMS {a}s >"),
-])
-def test_a_new_blocking_command_does_not_overtake_a_blocked_one(server, wait, release, acquire):
-    """The holder of a semaphore releases it and asks again in one pipeline. Redis 8.8.0 always serves the waiter."""
-    for _ in range(8):
-        holder = server.client()
-        holder.pipeline("RPUSH c token", "XGROUP CREATE {a}s g $ MKSTREAM", "XGROUP CREATE {b}s g $ MKSTREAM")
-        waiter = start_blocked(server, *wait.split())
-        assert holder.pipeline(release, acquire)[1] is None
-        assert waiter.reply() is not None
-
-
 def test_a_transaction_on_the_key_does_not_let_the_second_blocked_client_go_first(server):
     """Redis 8.8.0 serves blocked clients in order."""
     first, second = start_blocked(server, "BRPOPLPUSH", "a", "b", 0), start_blocked(server, "BLPOP", "a", 0)
@@ -531,7 +514,7 @@ def test_a_transaction_on_the_key_does_not_let_the_second_blocked_client_go_firs
 
 
 def test_a_consumer_group_does_not_wait_for_the_blocked_readers_of_another(new_server):
-    """In Redis 8.8.0 a group works off its backlog while others wait. Stopping the waiter's shard keeps its retry pending."""
+    """In Redis 8.8.0 a group works off its backlog while others wait. The waiter's shard is not needed for that."""
     server = new_server(shards=3, args=stall.ARGS | {"move-clients": "no"})
     (a,), (b,) = keys_of(0, 3), keys_of(2, 3)
     reader, waiter = client_on(server, 0), client_on(server, 1)

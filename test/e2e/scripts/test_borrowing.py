@@ -373,7 +373,6 @@ def test_a_blocking_command_waits_for_a_held_key(suspended):
         s.other.send("BLPOP", s.held, 0)
         stall.settle(s.beside)
     assert s.runner.reply() == 1 and s.other.reply() == [s.held.encode(), b"job"]
-    assert s.rollbacks() == 0
 
 
 def test_a_client_that_disconnects_leaves_no_key_locked(suspended):

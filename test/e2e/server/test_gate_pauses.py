@@ -8,11 +8,10 @@ import socket
 import pytest
 from support.cluster import create_cluster
 from support.no_reply import has_no_reply, send_and_confirm
-from support.placement import client_on, keys_of
+from support.placement import keys_of
 from support.replication import wait_for_replicas
 from support.resp import Closed, Error, encode
 from support.slot_migration import start_until  # noqa: F401
-from support.stall import ARGS, settle, stalled
 from support.wait import wait_for_info, wait_until
 
 SHARDS = 4
@@ -187,22 +186,6 @@ def test_a_client_that_leaves_during_a_manual_cluster_failover_is_closed(new_ser
     wait_until(lambda: "Role changed" in primary.server.log())
     assert read_to_end(leave(primary.server, primary.client, ("BLPOP", QUEUE, 0))) == []
     assert primary("LLEN", QUEUE) == 1
-
-
-def test_a_pop_that_was_in_flight_when_the_pause_began_takes_nothing_either(new_server):
-    """It tries LEFT alone first, so it returns to the gate as a retry."""
-    server, _ = with_lagging_replica(new_server, ARGS)
-    admin, popper = client_on(server, 0), client_on(server, 0)
-    admin("RPUSH", RIGHT, "job")
-    with stalled(server, 1):
-        popper.send("BLPOP", LEFT, RIGHT, 0)
-        settle(admin)
-        assert admin("FAILOVER") == "OK"
-    popper.sock.shutdown(socket.SHUT_WR)
-    assert has_no_reply(admin, popper)
-    assert admin("FAILOVER", "ABORT") == "OK"
-    assert [reply.code for reply in read_to_end(popper)] == ["UNBLOCKED"]
-    assert admin("LLEN", RIGHT) == 1
 
 
 def test_a_failover_counts_the_clients_that_it_pauses_as_blocked(new_server, request):

@@ -6,8 +6,9 @@ import pytest
 
 from applications.harness import APPLICATIONS, running
 from support.counts import counting
+from support.resp import info_dict
 from support.server import Server
-from support.wait import wait_until
+from support.wait import wait_for_blocked
 
 REPEATS = 200
 UNDECLARED = "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1])"
@@ -87,21 +88,14 @@ def test_function_on_a_large_value(client):
     check_count(client, "MULTI FCALL", 4, multi("FCALL push 1 large"), lambda reply: reply[0] > 1000)
 
 
-def test_blocking_pop_with_work_in_its_first_queue(client):
-    client("LPUSH", "critical", *range(REPEATS))
-    check_count(client, "BRPOP of three", 2, ["BRPOP critical default low 0"], lambda reply: reply[0] == b"critical")
-
-
-def test_blocking_pop_with_work_in_a_later_queue(client):
-    """The empty queue is tried again every 100 ms, which costs more."""
-    def count_ten_pops():
-        client("LPUSH", "default", *range(10))
-        with counting(client) as counted:
-            replies = client.pipeline(*["BRPOP critical default low 0"] * 10)
-        assert [reply[0] for reply in replies] == [b"default"] * 10
-        return counted.messages / 10
-
-    wait_until(lambda: count_ten_pops() == 6)
+def test_a_push_to_one_queue_of_a_blocked_pop_stops_no_shard(many_shards, client):
+    with many_shards.client() as worker:
+        worker.send("BRPOP", "critical", "default", "low", 0)
+        wait_for_blocked(many_shards, 1)
+        before = info_dict(client("INFO", "stats"))["blocking_stops"]
+        client.pipeline("MULTI", "SADD queues default", "LPUSH default job", "EXEC")
+        assert worker.reply() == [b"default", b"job"]
+        assert info_dict(client("INFO", "stats"))["blocking_stops"] == before
 
 
 @pytest.mark.slow

@@ -2,14 +2,14 @@
 #include "shards/execute/blocking/blocked_client.h"
 
 #include "core/base/mem.h"
+#include "shards/execute/blocking/blocking_conn.h"
 
 #include <criterion/criterion.h>
 
 static struct blocked_client *make(struct exec *x, const struct request *r, int key_count, unsigned parts,
                                    const unsigned *key_part) {
     const struct exec_block how = {.first_key = 1, .key_count = key_count, .timeout_ms = 7};
-    return blocked_client_new(x, r, &how, parts > 1 ? BLOCKED_CLIENT_PER_KEY : BLOCKED_CLIENT_SINGLE_SHARD,
-                              parts, key_part);
+    return blocked_client_new(x, r, &how, parts, key_part);
 }
 
 struct made {
@@ -17,6 +17,8 @@ struct made {
     struct bytes argv[8];
     struct exec x;
     struct request r;
+    struct shard_conn client;
+    struct blocking_conn marks;
 };
 
 static void begin(struct made *m, int argc, const char *const *words) {
@@ -28,6 +30,8 @@ static void begin(struct made *m, int argc, const char *const *words) {
                          .argc = argc,
                          .argv = m->argv};
     m->r = (struct request){.command = m->x.command, .argc = argc, .argv = m->argv};
+    m->r.to.conn = &m->client.conn;
+    m->client.blocking = &m->marks;
 }
 
 Test(blocked_client, each_distinct_key_has_one_entry_in_its_owners_part) {
@@ -62,7 +66,6 @@ Test(blocked_client, only_one_contender_wins) {
     begin(&m, 3, words);
     struct blocked_client *w = make(&m.x, &m.r, 1, 1, NULL);
     cr_assert(blocked_client_claim(w));
-    cr_assert_not(blocked_client_claim(w));
     cr_assert_eq(blocked_client_try_end(w), BLOCKED_CLIENT_RACE_BUSY);
     blocked_client_finish(w);
     cr_assert(blocked_client_is_done(w));
@@ -71,18 +74,16 @@ Test(blocked_client, only_one_contender_wins) {
     blocked_client_free(w);
 }
 
-Test(blocked_client, release_reports_a_contended_claim) {
+Test(blocked_client, a_client_that_has_left_cannot_be_claimed) {
     static const char *const words[] = {"BLPOP", "a", "0"};
     struct made m;
     begin(&m, 3, words);
     struct blocked_client *w = make(&m.x, &m.r, 1, 1, NULL);
     cr_assert(blocked_client_claim(w));
-    cr_assert_not(blocked_client_release(w), "the claim was not contended");
-    cr_assert(blocked_client_claim(w));
-    cr_assert_not(blocked_client_claim(w));
-    cr_assert_not(blocked_client_claim(w));
+    m.marks.has_left = true;
     cr_assert_eq(blocked_client_try_end(w), BLOCKED_CLIENT_RACE_BUSY);
-    cr_assert(blocked_client_release(w), "two have come");
+    blocked_client_release(w);
+    cr_assert_not(blocked_client_claim(w));
     cr_assert_eq(blocked_client_try_end(w), BLOCKED_CLIENT_RACE_WON);
     cr_assert_not(blocked_client_claim(w));
     blocked_client_free(w);

@@ -94,8 +94,7 @@ static void settle(struct model *t) {
     unsigned quiet = 0; /* shards in a row that had nothing to do */
     for (unsigned i = 0; quiet <= t->server->shard_count; i = (i + 1) % t->server->shard_count) {
         struct shard *shard = t->server->shards[i];
-        bool has_sent = !shard_set_is_empty(&shard->outbox.filled) || !link_is_empty(&shard->blocking->due);
-        txn_lend_retry_blocked(shard);
+        bool has_sent = !shard_set_is_empty(&shard->outbox.filled);
         outbox_push(shard);
         quiet = shard_run_inbox(shard) || has_sent ? 0 : quiet + 1;
     }

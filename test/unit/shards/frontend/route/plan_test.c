@@ -20,7 +20,6 @@ static const struct {
     /* clang-format off */
     {"keys of one owner", {.owner = 2, .split = PLAN_FAN_OUT}, {PLAN_ONE_SHARD, false}},
     {"MGET", {.has_other_owners = true, .split = PLAN_FAN_OUT}, {PLAN_FAN_OUT, false}},
-    {"BLPOP", {.has_other_owners = true, .split = PLAN_POP}, {PLAN_POP, false}},
     {"RENAME, or a pop that has missed", {.has_other_owners = true}, {PLAN_LEND, false}},
     {"a new link", {.all_shards = true}, {PLAN_GLOBAL, false}},
     {"one shard has everything", {.shard_count = 1, .has_all_keys = true, .all_shards = true}, {PLAN_ONE_SHARD, false}},

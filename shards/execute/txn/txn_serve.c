@@ -1,0 +1,312 @@
+/* txn_serve.c: locks some shards, serves their pending keys and unlocks them.
+ *
+ *   I1  wait_queue.txn_count counts the parts that have arrived on a shard and not finished. While it is 0, the shard
+ *       itself starts a transaction for its pending keys.
+ *   I2  A transaction of several shards runs on its coordinator's own thread, with all their batons.
+ *   I3  The keyspace events of a key stay in order, although another shard than its owner may send those of a move. So
+ *       one more message passes through each inbox before the transaction runs, if there are subscribers, and the
+ *       coordinator reads its inbox before it unlocks its own shard.
+ *
+ * A transaction of several shards reads values on flash while its thread waits, as a global one does. */
+#include "shards/execute/txn/txn_serve.h"
+
+#include "core/base/mem.h"
+#include "shards/execute/blocking/blocking_conn.h"
+#include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/blocking/wait_queue_values.h"
+#include "shards/execute/command/commit_command.h"
+#include "shards/execute/command/effect_reservation.h"
+#include "shards/execute/txn/txn_counters.h"
+#include "shards/request/gate/gate.h"
+#include "shards/runtime/callback.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/visit.h"
+
+struct serve_part {
+    struct callback arrival;
+    struct message message;
+    struct lock_waiter waiter;
+    struct effect_reservation reservation;
+    struct txn_serve *txn;
+    struct shard *owner;
+};
+
+struct txn_serve {
+    struct link due;        /* in the coordinator's wait_queue.due_txns */
+    struct request request; /* stands for the blocked commands in the logs */
+    struct wake_plan plan;
+    uint64_t id;
+    atomic_uint pending;  /* the parts without their lock; without has_work, then those that still have it */
+    atomic_bool has_work; /* some part has found pending keys when it got its lock */
+    bool has_flushed;     /* the additional messages of I3 have been sent */
+    unsigned part_count;
+    struct serve_part parts[];
+};
+
+/* ---- running ---- */
+
+static void serve_on_resume(struct shard *shard, struct message *message) {
+    mem_free(message);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+static void serve_unlock(struct serve_part *part) {
+    struct shard *owner = part->owner;
+    key_locks_leave(&owner->locks, &part->waiter);
+    if (--owner->wait_queue->txn_count == 0 && wait_queue_has_pending(owner->wait_queue)) /* I1 */
+        atomic_store_explicit(&owner->wants_owner, true, memory_order_release);
+}
+
+/* Finishes a part's reservation. Returns the LSN of its shard that the replies depend on. */
+static uint64_t serve_finish_effects(struct serve_part *part) {
+    struct shard *owner = part->owner;
+    mem_use_heap(owner->engine.heap);
+    if (part->reservation.lsn != 0)
+        part->reservation.effects = part->txn->parts[0].reservation.effects;
+    uint64_t seen = commit_read_all_lsn(owner);
+    uint64_t own = effect_reservation_finish(owner, &part->reservation);
+    commit_track_write_all(owner, own);
+    return lsn_later(own, seen);
+}
+
+/* Serves the clients and sends their replies. The caller holds all locks and batons. */
+static void serve_clients(struct shard *shard, struct txn_serve *txn) {
+    struct serve_part *end = txn->parts + txn->part_count;
+    uint64_t lsns[SHARDS_MAX];
+    shard_update_clock(shard);
+    for (struct serve_part *part = txn->parts; part < end; part++) {
+        shard_set_clock(part->owner, shard->engine.now_us);
+        effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
+    }
+    wait_queue_serve_together(shard->server, &txn->plan.shards, txn->plan.hashes, txn->plan.count);
+    for (struct serve_part *part = txn->parts; part < end; part++) {
+        mem_use_heap(part->owner->engine.heap);
+        effect_reservation_leave(part->owner);
+        shard_send_collected(part->owner); /* before any reply */
+    }
+    for (struct serve_part *part = txn->parts; part < end; part++)
+        lsns[part->owner->index] = serve_finish_effects(part);
+    for (struct serve_part *part = txn->parts; part < end; part++) {
+        mem_use_heap(part->owner->engine.heap);
+        wait_queue_send_replies_together(part->owner, &txn->plan.shards, lsns);
+    }
+    mem_use_heap(shard->engine.heap);
+}
+
+static void serve_on_end(struct shard *shard, struct message *message) {
+    struct serve_part *part = CONTAINER_OF(message, struct serve_part, message);
+    serve_unlock(part);
+    mem_free(part->txn);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* Unlocks a shard other than the coordinator's, and has it run the requests that have waited. */
+static void serve_resume(struct shard *shard, struct serve_part *part) {
+    mem_use_heap(part->owner->engine.heap);
+    serve_unlock(part);
+    mem_use_heap(shard->engine.heap);
+    if (key_locks_is_empty(&part->owner->locks))
+        return;
+    struct message *message = mem_zalloc_uncounted(sizeof *message);
+    message->run = serve_on_resume;
+    shard_send(shard, part->owner->index, message);
+}
+
+static void serve_run(struct shard *shard, struct txn_serve *txn) {
+    shard_assert_own_thread(shard); /* I2 */
+    shard->engine.counters[COUNTER_blocking_stops]++;
+    visit_stop_shards(shard, &txn->plan.shards);
+    serve_clients(shard, txn);
+    for (struct serve_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        if (part->owner != shard) {
+            serve_resume(shard, part);
+            continue;
+        }
+        part->message.run = serve_on_end; /* I3 */
+        shard_send(shard, shard->index, &part->message);
+    }
+    visit_release_shards(shard, &txn->plan.shards);
+}
+
+/* ---- locking ---- */
+
+static void serve_grant(struct shard *shard, struct message *message);
+
+/* Has each shard call `run`, which counts `pending` down. The transaction may be freed when this returns. */
+static void serve_send_to_all(struct shard *shard, struct txn_serve *txn,
+                              void (*run)(struct shard *shard, struct message *message)) {
+    unsigned count = txn->part_count;
+    atomic_store_explicit(&txn->pending, count, memory_order_relaxed);
+    for (unsigned i = 0; i < count; i++) {
+        txn->parts[i].message.run = run;
+        shard_send(shard, txn->parts[i].owner->index, &txn->parts[i].message);
+    }
+}
+
+static void serve_on_granted(struct shard *shard, struct message *message) {
+    struct txn_serve *txn = CONTAINER_OF(message, struct serve_part, message)->txn;
+    if (shard->engine.ops.on_event == NULL || txn->has_flushed) {
+        link_push_back(&shard->wait_queue->due_txns, &txn->due);
+        atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+        return;
+    }
+    txn->has_flushed = true; /* I3 */
+    serve_send_to_all(shard, txn, serve_grant);
+}
+
+static void serve_on_dismissed(struct shard *shard, struct message *message) {
+    struct serve_part *part = CONTAINER_OF(message, struct serve_part, message);
+    (void)effect_reservation_finish(shard, &part->reservation);
+    serve_unlock(part);
+    if (atomic_fetch_sub(&part->txn->pending, 1) == 1)
+        mem_free(part->txn);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* The last shard tells the coordinator, unless there is nobody to serve, as while a queue has a backlog. */
+static void serve_grant(struct shard *shard, struct message *message) {
+    struct serve_part *part = CONTAINER_OF(message, struct serve_part, message);
+    if (wait_queue_has_pending(shard->wait_queue))
+        atomic_store(&part->txn->has_work, true);
+    shard_send_collected(shard);
+    YIELD_POINT();
+    if (atomic_fetch_sub(&part->txn->pending, 1) != 1)
+        return;
+    if (!atomic_load(&part->txn->has_work)) {
+        serve_send_to_all(shard, part->txn, serve_on_dismissed);
+        return;
+    }
+    part->message.run = serve_on_granted;
+    shard_send(shard, part->txn->request.to.coordinator, &part->message);
+}
+
+static void serve_run_here(struct shard *shard, void *ctx) {
+    struct serve_part *part = ctx;
+    serve_clients(shard, part->txn);
+    serve_unlock(part);
+    mem_free(part->txn);
+}
+
+static void serve_on_locked(struct shard *shard, struct lock_waiter *waiter) {
+    struct serve_part *part = CONTAINER_OF(waiter, struct serve_part, waiter);
+    if (part->txn->part_count > 1)
+        serve_grant(shard, &part->message);
+    else if (!wait_queue_await_pending(shard, (struct wait_queue_resumption){serve_run_here, part}))
+        serve_run_here(shard, part);
+}
+
+/* True if the write has run already, and has served all its clients. */
+static bool serve_is_done(const struct shard *shard, const struct txn_serve *txn) {
+    return txn->part_count == 1 && txn->plan.count == 1 && !wait_queue_has_pending(shard->wait_queue) &&
+           !key_locks_is_locked(&shard->locks, txn->plan.hashes[0]);
+}
+
+/* Reserves the place of a part, and queues it for the shard lock. */
+static void serve_enter(struct shard *shard, struct serve_part *part) {
+    struct txn_serve *txn = part->txn;
+    if (txn->part_count == 1)
+        effect_reservation_reserve(shard, &part->reservation, &txn->request);
+    else
+        effect_reservation_reserve_part(shard, &part->reservation, &txn->request, txn->id, &txn->plan.shards);
+    shard->wait_queue->txn_count++; /* I1 */
+    part->waiter.on_ready = serve_on_locked;
+    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->host.now_ms);
+}
+
+static void serve_on_arrival(struct shard *shard, struct callback *arrival) {
+    struct serve_part *part = CONTAINER_OF(arrival, struct serve_part, arrival);
+    struct txn_serve *txn = part->txn;
+    if (serve_is_done(shard, txn)) {
+        mem_free(txn);
+        return;
+    }
+    serve_enter(shard, part);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* ---- starting ---- */
+
+static struct txn_serve *serve_new(struct shard *shard, const struct wake_plan *plan) {
+    struct shard_set shards = plan->shards;
+    if (shard_set_count(&shards) > 1)
+        shard_set_add(&shards, shard->index);
+    unsigned count = shard_set_count(&shards), next = 0;
+    struct txn_serve *txn = mem_zalloc_uncounted(sizeof *txn + count * sizeof *txn->parts);
+    txn->request = (struct request){.command = command_find_name(BYTES_LIT("blmove")),
+                                    .to.coordinator = (uint16_t)shard->index};
+    txn->plan = *plan;
+    txn->plan.shards = shards;
+    txn->id = shard_next_txn_id(shard);
+    txn->part_count = count;
+    atomic_init(&txn->pending, count);
+    SHARD_SET_FOR_EACH (owner, &shards) {
+        struct serve_part *part = &txn->parts[next];
+        *part = (struct serve_part){
+            .arrival.run = serve_on_arrival, .txn = txn, .owner = shard->server->shards[owner]};
+        next++;
+    }
+    return txn;
+}
+
+static void serve_begin(struct shard *shard, const struct wake_plan *plan) {
+    struct txn_serve *txn = serve_new(shard, plan);
+    for (unsigned i = 0; i < txn->part_count; i++)
+        outbox_add_callback(shard, txn->parts[i].owner->index, &txn->parts[i].arrival, i,
+                            txn->part_count > 1 ? REQUEST_MAY_WRITE : 0);
+}
+
+void txn_serve_begin_here(struct shard *shard, const struct request *cause) {
+    const struct wait_queue *queue = shard->wait_queue;
+    if (!wait_queue_has_pending(queue) || queue->txn_count != 0 ||
+        shard_set_count(&queue->pending_owners) > 1 ||
+        (cause->flags & (REQUEST_LEAVES_READY | REQUEST_IS_STREAMED)) || !request_may_write(cause))
+        return;
+    serve_enter(shard, serve_new(shard, &(struct wake_plan){.shards = queue->pending_owners})->parts);
+    struct message *message = mem_zalloc_uncounted(sizeof *message);
+    message->run = serve_on_resume;
+    shard_send(shard, shard->index, message);
+}
+
+/* True if the connection's previous write to a source may not have run yet, and the next one, to another key, could
+ * take its client away. */
+static bool serve_may_overtake(const struct conn *conn, const struct wake_plan *plan) {
+    const struct blocking_conn *writer = blocking_conn_find(conn);
+    return writer != NULL && conn->order.head < writer->wakes_until && writer->woken_hash != plan->hashes[0];
+}
+
+/* A write to the source of moves within one shard serves them itself if it can, because only it reads their values
+ * ahead (wait_queue_values.h). */
+bool txn_serve_prepare(const struct conn *conn, struct request *r, const struct wake_plan *plan) {
+    r->flags &= (uint16_t)~REQUEST_LEAVES_READY;
+    if (LIKELY(plan->count == 0) || (r->flags & REQUEST_IS_STREAMED)) /* see wait_queue_serve_before */
+        return false;
+    bool is_contested = plan->count > 1 || serve_may_overtake(conn, plan);
+    bool is_needed = (is_contested || plan->needs_all_keys) && !INJECTED(LATE_SERVING);
+    if (is_needed && (is_contested || shard_set_count(&plan->shards) > 1))
+        r->flags |= REQUEST_LEAVES_READY;
+    return is_needed;
+}
+
+void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_plan *plan, bool is_needed) {
+    if (LIKELY(plan->count == 0))
+        return;
+    if (is_needed)
+        serve_begin(shard, plan);
+    if (conn->host != &shard->host) /* a primary's stream wakes only readers, which take nothing away */
+        return;
+    struct blocking_conn *writer = blocking_conn_get(conn);
+    writer->wakes_until = conn->order.next;
+    writer->woken_hash = plan->hashes[0];
+}
+
+void txn_serve_run_due(struct shard *shard) {
+    struct wait_queue *queue = shard->wait_queue;
+    LINK_POP_EACH (struct txn_serve, txn, &queue->due_txns, due)
+        serve_run(shard, txn);
+    if (LIKELY(!wait_queue_has_pending(queue)) || queue->txn_count != 0) /* I1 */
+        return;
+    if (gate_is_loading(shard->server) || gate_check(shard, GATE_FOR_UNBLOCKED, CMD_WRITE, NULL) == GATE_WAIT)
+        return;
+    serve_begin(shard, &(struct wake_plan){.shards = queue->pending_owners});
+}
