@@ -263,7 +263,7 @@ def pytest(tally, *arguments, marks="not long_tools", env=None, may_skip=skips.i
     """Runs pytest and adds up its JUnit report. Accepted skips are neither passed nor failed, and are listed."""
     env = os.environ | (env or {}) | {"PYTHONDONTWRITEBYTECODE": ""}
     if not (ROOT / "test/__pycache__").exists():  # otherwise each worker of each run would compile all tests
-        subprocess.run([PYTHON, "-m", "pytest", "--collect-only", "-p", "no:cacheprovider", "test"], cwd=ROOT,
+        subprocess.run([PYTHON, "-m", "pytest", "--collect-only", "--matrix=1", "-p", "no:cacheprovider", "test"], cwd=ROOT,
                        env=env, stdout=subprocess.DEVNULL, check=False, timeout=COMMAND_SECONDS_MAX)
     with tempfile.TemporaryDirectory() as directory:
         report = Path(directory) / "pytest.xml"
@@ -671,7 +671,9 @@ class Tier:
     release_target: str = "basalt-server"
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
     # Its four checks of pointers would take a third of the remaining time, and ASan finds the invalid accesses without them.
-    asan_flags: str = "-fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow"
+    # ASan's checks are calls instead of inline code. That saves another fifth, and makes the tests up to a fifth slower.
+    asan_flags: str = ("-fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow "
+                       "--param=asan-instrumentation-with-call-threshold=0")
     asan_seeds: int = 5  # per simulator
     asan_share: str = "0.1"  # like dev_share
     asan_omits: str = "regression"  # a label of tests that the dev stage runs too: cmake/tests.cmake
