@@ -120,6 +120,7 @@ def check_copy(data_dir, acked, shards, later_shards):
     return log
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("shard_count, policy", [(1, "always"), (4, "everysec"), (4, "always"), (4, "no"), (16, "everysec")])
 def test_copies_under_transactions_restore(new_server, tmp_path, seed, long, shard_count, policy):
     """BASALT_LONG=10 makes 200 copies."""

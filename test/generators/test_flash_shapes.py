@@ -20,6 +20,7 @@ def test_the_seeds_cover_every_step_and_a_full_file():
 
 @pytest.mark.slow
 @pytest.mark.skipif(program_under_test() is None, reason="no server: build it or set BASALT_SERVER")
+@pytest.mark.axes("shape_seed")
 @pytest.mark.parametrize("shape_seed", SEEDS)
 def test_a_tier_holds_what_as_much_ram_holds(shape_seed):
     assert Round(draw_shape(shape_seed)).run()["cold keys"] > 0

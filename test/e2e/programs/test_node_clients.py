@@ -35,6 +35,7 @@ def test_search_library(new_server, program):
     run_program(new_server(shards=4, args={"search-timeout": 0}), f"search/{program}")
 
 
+@pytest.mark.axes("program")
 @pytest.mark.parametrize("program", sorted(path.name for path in NODE.glob("search/*.test.js")))
 def test_search_library_on_a_cluster(new_server, program):
     nodes = create_cluster(new_server, primaries=3, replicas=3, args={"search-timeout": 0})
