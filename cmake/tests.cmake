@@ -253,14 +253,14 @@ endif()
 # The search for an injected bug starts at seed 1, or at the seed given here, which is known to find it. If a change to the
 # server makes that seed miss the bug, the search continues with the following seeds.
 set(first_seeds
-    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=387 injected_8=217 injected_9=152 injected_12=37
+    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=436 injected_8=345 injected_9=272 injected_12=37
     injected_13=62 injected_15=215 injected_16=142 injected_17=1146 injected_18=357 injected_20=50 injected_22=12
     injected_23=12 injected_24=4 injected_25=4 injected_26=78
-    injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=901 injected_43=85
-    injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=150
+    injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=1066 injected_43=102
+    injected_44=12 injected_45=6 injected_48=77 injected_49=1089 injected_50=345 injected_51=95 injected_52=6 injected_55=150
     injected_56=6 injected_60=3 injected_61=72 injected_62=21 injected_63=213 injected_64=199 injected_65=8 injected_66=80
     injected_68=13 injected_69=628 injected_70=7 injected_71=6 injected_72=5 injected_74=242 injected_77=2399
-    cluster_injected_2=22 cluster_injected_7=11 sentinel_injected_4=56 sentinel_injected_5=818 sentinel_injected_7=105
+    injected_79=18 cluster_injected_2=22 cluster_injected_7=11 sentinel_injected_4=56 sentinel_injected_5=818 sentinel_injected_7=105
     sentinel_injected_10=138 sentinel_injected_11=51)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
