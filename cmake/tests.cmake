@@ -253,7 +253,7 @@ endif()
 # The search for an injected bug starts at seed 1, or at the seed given here, which is known to find it. If a change to the
 # server makes that seed miss the bug, the search continues with the following seeds.
 set(first_seeds
-    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=436 injected_8=345 injected_9=272 injected_12=37
+    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=430 injected_8=345 injected_9=272 injected_12=37
     injected_13=62 injected_15=215 injected_16=142 injected_17=1146 injected_18=357 injected_20=50 injected_22=12
     injected_23=12 injected_24=4 injected_25=4 injected_26=78
     injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=1066 injected_43=102
