@@ -1,5 +1,9 @@
 /* listener.c: making listening sockets. TCP_NODELAY is set on the listener; accepted sockets inherit it, which saves a
- * system call per connection. */
+ * system call per connection.
+ *
+ * A UNIX socket is replaced only if no process accepts connections on it. Otherwise the local clients of that server
+ * would reach the wrong process or none. So a new server cannot take over the path while the old one still listens,
+ * as it does during its final snapshot. */
 #include "net/listener.h"
 
 #include "core/base/min_max.h"

@@ -14,7 +14,10 @@
  * The model omits cache capacity, hardware prefetch, the overlap of independent loads, memory bandwidth, NUMA,
  * preemption, kernel locks and the network card. A run lasts some tens of virtual milliseconds, so it has no fsync and
  * few ticks. In the server, a loop that waits must call spin_pause or sched_yield, or it takes almost no modelled time.
- * Assembly is invisible. */
+ * Assembly is invisible.
+ *
+ * Any number of prefetched or written cache lines can be in transit at once, which a real core does not allow. So
+ * the model may overstate the gain of overlapping them, as lanes do. */
 #include "bench/model/cache.h"
 #include "bench/model/clients.h"
 #include "bench/model/costs.h"

@@ -11,7 +11,11 @@
  * If the streams carry a snapshot, the line `$BLOCKS` follows +FULLRESYNC. Each stream then begins with `#t` frames,
  * which have their own numbers. Their TXN is an offset in the RDB file, and their PARTICIPANTS the offset at which
  * their block ends. The link has only empty lines until `$OFFSET BYTES TOTAL`: the frames fill BYTES from OFFSET on, in
- * a file of TOTAL bytes. The rest of the file follows that line. */
+ * a file of TOTAL bytes. The rest of the file follows that line.
+ *
+ * A replica checks that the blocks fill their range exactly. It adds up f(end) - f(start) for a nonlinear f, and
+ * compares that with the value of the whole range. That needs no list of blocks, and also works with `rdbchecksum
+ * no`. */
 #include "cluster/replication/repl_frames.h"
 
 #include "core/base/buf_ref_range.h"

@@ -3,7 +3,9 @@
  *   I1  `tail` is NULL, the last chunk of `batch`, or its head if it has no chunks. It is never a reservation.
  *   I2  a chunk moves to the head only together with those that continue its group, and when none of them is open.
  *   I3  a shard inside another shard's reservation touches none of `link`, `is_open` and `continues_group`.
- *   I4  every chunk begins with a position record, so a reader can start at any log batch. */
+ *   I4  every chunk begins with a position record, so a reader can start at any log batch.
+ *
+ * This log is apart from the AOF, because replicas need other forms of some commands, and the AOF may be off. */
 #include "cluster/replication/repl_log.h"
 
 #include "core/base/mem.h"

@@ -7,7 +7,9 @@
  * then by the coordinator's order of routing or, among single requests, by timestamp. Timestamps come from a hybrid
  * clock: a shard's time is the latest that it has seen, from reads too. So if A was acknowledged before B was sent, A
  * has the lower one. That needs a monotonic clock that advances across a command, which the clock source `jiffies` does
- * not. */
+ * not.
+ *
+ * The merge needs no state but the records, so any server can repeat it and get the same bytes. */
 #include "cluster/replication/repl_merge.h"
 
 #include "core/base/buf_ref_range.h"

@@ -20,7 +20,9 @@
  *
  * A stock replica skips a command that it has under another name, and still acknowledges it. If only that replica has
  * the line, its unexpected_error_replies is the only sign. Data from a Redis with exchanged names can move only in
- * files. */
+ * files.
+ *
+ * Only the stream of a stock primary is read as this node's own rename-command lines say. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"

@@ -8,7 +8,11 @@
  * RESTORE of a hash with field TTLs becomes one command per field. If the key has over 1 KiB and those commands
  * would repeat over 1 MiB of it, a replica that needs them gets a full sync instead. A command with an option that a
  * replica may lack, such as BITOP DIFF, AGGREGATE COUNT or BYPOLYGON, reaches it as its result, which can be much
- * larger. */
+ * larger.
+ *
+ * The shards log the form for the oldest replica that is attached or could resume. Each record carries the level
+ * that it needs, so an older replica that attaches later costs a full sync, and never a skipped command. One that
+ * lacks a frequent command is out of date most of the time. */
 #include "cluster/replication/repl_rewrite.h"
 
 #include "cluster/replication/repl_names.h"

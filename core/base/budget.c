@@ -1,7 +1,10 @@
 /* budget.c: the slow path of a budget, which runs once per allowance.
  *
  *   I1  granted - left is the work spent. A renewal does not change it.
- *   I2  A budget that has ended has no callback, and `left` never rises again. */
+ *   I2  A budget that has ended has no callback, and `left` never rises again.
+ *
+ * Only a budget's owner reads a clock. So the loops of core need none, unit tests count work instead of timing it,
+ * and the simulator can end a slice anywhere. */
 #include "core/base/budget.h"
 
 bool budget__renew(struct budget *budget) {

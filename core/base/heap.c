@@ -35,7 +35,11 @@
  *       evicts a key with blocks of a sleeping shard would see no progress, and evict more.
  *   I7  counted_bytes + other_bytes is the size of the heap's blocks in use, so an allocation updates only one sum.
  *   I8  An uncounted block of 64, 128, ... 8,192 bytes begins at a cache line. These are the buffers that travel
- *       between cores, where a line that is straddled, or shared with a neighbour, costs one more transfer. */
+ *       between cores, where a line that is straddled, or shared with a neighbour, costs one more transfer.
+ *
+ * Uncounted blocks have slabs of their own, or a mark in their header, so freeing needs no argument to tell them
+ * apart. mimalloc's heaps would not do for defragmentation, which needs a cheap answer to how full a block's page
+ * is. */
 #include "core/base/heap.h"
 
 #include "core/base/block_cache.h"

@@ -25,7 +25,10 @@
  * A visitor uses the heap of the visited shard; doing without visits for writes would cost a wake-up per command.
  * Loading and lazy freeing use the heap of the key's owner, but an AOF of Redis or of another shard count fills the
  * heap of the shard that replays it. Huge pages are left to `disable-thp`: mimalloc's option for large pages would also
- * take those that are reserved for other programs, and MADV_COLLAPSE takes milliseconds per page. */
+ * take those that are reserved for other programs, and MADV_COLLAPSE takes milliseconds per page.
+ *
+ * MEMORY USAGE, FT.INFO and used_memory_dataset keep their own sums, so an error in those cannot break maxmemory. If
+ * used_memory were the sum of what each structure reports, a forgotten allocation would be invisible. */
 #include "core/base/mem.h"
 
 #include "core/base/heap.h"

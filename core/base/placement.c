@@ -2,7 +2,11 @@
  * costs at most one pass over the key.
  *
  * PLACEMENT_STRIPED spreads every range of slots evenly. But a cluster node with N shards that owns only every Nth slot
- * uses one shard. */
+ * uses one shard.
+ *
+ * A prefix acts as a hash tag would. Adding a real tag would rename the keys, and need a change in every producer
+ * and worker. All keys of one prefix share one core, and each key is matched whenever it is routed. RDB files and
+ * replicas do not depend on the setting. */
 #include "core/base/placement.h"
 
 const char *placement_check_prefixes(const char *prefixes) {

@@ -21,7 +21,9 @@
  *   - only the empty pattern matches the empty string, not "*";
  *   - in "[a-]" the ']' is the end of the range, and the class continues;
  *   - an unclosed class ends with the pattern: "[" matches nothing and "[^" any byte;
- *   - ranges compare signed chars; GLOB_NOCASE folds ranges but not escaped bytes in a class. */
+ *   - ranges compare signed chars; GLOB_NOCASE folds ranges but not escaped bytes in a class.
+ *
+ * Matching must take linear time, because ACL checks and keyspace events can neither fail nor be killed. */
 #include "core/ds/glob.h"
 
 #include "core/base/mem.h"

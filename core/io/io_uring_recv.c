@@ -25,7 +25,10 @@
  * uses io_uring_bounded.c instead, once the multishot request has ended.
  *
  * A request ends on -ENOBUFS or completion queue overflow. It is re-armed when its last completion is handled, and
- * submitted after the recycled buffers are published. */
+ * submitted after the recycled buffers are published.
+ *
+ * The kernel's own cap on a multishot receive (Linux 6.17) would not do, because it applies only after a receive
+ * that reaches it. */
 #include <liburing.h>
 
 #include "core/base/mem.h"

@@ -24,7 +24,9 @@
  *
  * Names are not shared for hash tables, or if the names or the values exceed their limits (hash_names.h, and the 16
  * bits above). A field's first TTL gives the hash its own names, so HEXPIRE can be refused on a full server. Names are
- * not kept in a tree of prefixes, because a lookup would then follow pointers. */
+ * not kept in a tree of prefixes, because a lookup would then follow pointers.
+ *
+ * A hash keeps its own names if it has only one field, or a value above VALUE_BYTES_MAX. */
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"

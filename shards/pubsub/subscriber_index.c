@@ -9,7 +9,11 @@
  *   I2  A pattern's bit in prefix_lengths is set before its bit in the row. prefix_lengths never loses a bit.
  *
  * A shard with a pattern that starts with a wildcard gets every message, and tests it against that pattern. A smaller
- * table would fill up, and send a message for one subscriber to most shards. */
+ * table would fill up, and send a message for one subscriber to most shards.
+ *
+ * A prefix has at most TOPICS_PREFIX_BYTES_MAX bytes, so patterns that agree in those are tested against each
+ * other's channels. Only maxmemory-clients bounds the number of patterns. Matching them cannot become busy, because
+ * subscriptions must not change during a delivery, so command-work-limit bounds it instead (pubsub.c). */
 #include "shards/pubsub/subscriber_index.h"
 
 #include "core/base/keyhash.h"

@@ -33,7 +33,11 @@
  * The lanes take 128 bytes per pair of shards, which is 8 MiB with 256 shards. They hold pointers: requests and replies
  * inside the ring would gain little, because the misses of different batches already overlap, and would lose where
  * moving a cache line is slow. A shard spins on its inbox only for outstanding replies. Spinning before every sleep
- * would cost CPU time under a light load. */
+ * would cost CPU time under a light load.
+ *
+ * Letting more messages gather, by a minimum duration of an iteration or by never reading the inbox after the outbox
+ * is pushed, gains little, and the latter is slower with skewed keys. On aarch64, Debian's libck emits all its
+ * fences, and uses exclusive loads and stores instead of the atomic instructions of Armv8.1. */
 #include "shards/runtime/inbox.h"
 
 #include "core/base/mem.h"

@@ -13,7 +13,12 @@
  * A new connection needs a few round trips before a long pipeline of remote commands runs at full speed.
  *
  * A batch cannot be stopped once it is sent. So the first short pipeline in which a connection sends slow commands on
- * single keys runs without a break, as in Redis. */
+ * single keys runs without a break, as in Redis.
+ *
+ * Connections with new input go before those with a backlog, as flows do in FQ-CoDel (RFC 8290). Better estimates
+ * could not replace the exemption of short pipelines: the first command may really be slow, or the thread may be
+ * preempted. The replies of a connection that waits for its turn are gathered (conn_write.c), so short turns do not
+ * multiply the sends. */
 #include "shards/runtime/turn.h"
 
 #include "core/base/mem.h"

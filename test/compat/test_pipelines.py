@@ -4,8 +4,9 @@ The seeds are fixed, so that Redis's results can be recorded. pipeline_long_run.
 
 Everything that each connection receives must equal Redis's, including the position of push messages. Afterwards the
 replica, or else the reloaded AOF, must have the same data. In a second phase six connections send at once, and all
-shards must then agree on the configuration, users and scripts. Short TTLs, eviction and busy scripts are left out. Add
-new features to pipeline_templates.txt, and the shrunk pipeline of a failure to test_pipeline_cases.py.
+shards must then agree on the configuration, users and scripts. Short TTLs, eviction, busy scripts and a MULTI that
+stays open between pipelines are left out. Add new features to pipeline_templates.txt, and the shrunk pipeline of a
+failure to test_pipeline_cases.py.
 """
 
 import pytest

@@ -1,7 +1,8 @@
 """Steps, and the servers and connections that run them.
 
 The servers' wall clocks stand still. So keys do not expire while they are compared, and generated IDs and timestamps are the same in each
-run. There is one exception: after a slow command, a shard adds its duration to the time.
+run. There is one exception: after a slow command, a shard adds its duration to the time. The generators therefore
+cover neither expiry by the passing of time nor real blocking.
 """
 
 import re

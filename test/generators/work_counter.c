@@ -5,7 +5,9 @@
  * Threads that never poll, such as those that write files, are not counted.
  *
  * The file that WORK_COUNTER names holds a `struct work`. The server must use epoll.
- * `step_max` is meaningful only with one shard. */
+ * `step_max` is meaningful only with one shard.
+ *
+ * The server's own budgets would not do as the measure, because they do not see a loop that forgets to charge them. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdint.h>

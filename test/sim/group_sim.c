@@ -23,7 +23,10 @@
  *
  * The simulated operator has only commands, INFO, files and signals. A system call that group/system_calls.c does not
  * wrap reaches the real machine. Not simulated: TLS, host names, clocks of different speeds, a changed `dir`, and Redis
- * or Valkey nodes. Leaks are not found, because a killed process frees nothing. */
+ * or Valkey nodes. Leaks are not found, because a killed process frees nothing.
+ *
+ * A seed costs as much as ten or more of the other simulators, so sentinel_sim and cluster_sim try far more
+ * elections. */
 #include "test/sim/group/moment.h"
 #include "test/sim/group/round.h"
 #include "test/sim/group/terms.h"

@@ -1,4 +1,11 @@
-/* traffic.c: the phases of a round, the encoding of commands, and the matching of replies to them. */
+/* traffic.c: the phases of a round, the encoding of commands, and the matching of replies to them.
+ *
+ * The simulator reaches rare schedules and replays them. The history checker has real threads and files, and can run
+ * against Redis, which shows that an invariant is Redis's and not an invention of the test. Both use one copy of
+ * each workload, because copies would drift apart.
+ *
+ * The clock counts pipelines and not commands, so fewer orders in real time are checked, and a reply counts as an
+ * acknowledgement only once its whole pipeline is answered. */
 #include "test/workloads/traffic.h"
 
 #include <ctype.h>

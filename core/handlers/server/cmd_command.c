@@ -4,7 +4,9 @@
  * (CMD_INTERNAL) are hidden.
  *
  * COMMAND GETKEYS of a malformed MSET or XREAD, or with both STORE and STOREDIST, gives an error or the keys that the
- * command uses, where Redis lists others. */
+ * command uses, where Redis lists others.
+ *
+ * COMMAND DOCS has neither the history of arguments nor the notes on key specifications. */
 #include "core/command/command_category.h"
 #include "core/command/command_docs.h"
 #include "core/command/command_id.h"

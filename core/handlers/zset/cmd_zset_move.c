@@ -1,7 +1,9 @@
 /* cmd_zset_move.c: ZMOVE, BZMOVE and ZMOVEMEMBER. Source: the documentation of Redis 8.12.
  *
  * Members move one at a time, so even a large move needs no second copy of the set. They are propagated in batches, as
- * a ZREM of the source and a ZADD of the destination. Every replica knows those, and each names only one key. */
+ * a ZREM of the source and a ZADD of the destination. Every replica knows those, and each names only one key.
+ *
+ * The reply lists the moved members with their scores. */
 #include "core/exec/effect_batch.h"
 #include "core/handlers/opts.h"
 #include "core/handlers/zset/cmd_zset.h"

@@ -8,7 +8,9 @@
  * with the percentage. Unlike in Redis, num_terms counts a word once for each shard, no count includes deleted
  * documents, total_indexing_time is 0, dialect_stats and the field statistics are absent, and a line break in a name is
  * not escaped. The cursors of a dropped index count until the next tick frees them. While moved keys are on two nodes,
- * num_docs counts them once, but the sizes and failures twice. Cursors and number_of_uses are the asked node's. */
+ * num_docs counts them once, but the sizes and failures twice. Cursors and number_of_uses are the asked node's.
+ *
+ * Apart from num_docs, the figures lag while the reply shows `indexing 1`. */
 #include "core/search/catalog/cmd_ft_info.h"
 
 #include "core/base/mem.h"

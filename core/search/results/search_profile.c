@@ -15,7 +15,11 @@
  *
  * For each clause, the iterators show the time to find its matches, the index entries and documents read, and the
  * matches expected. For KNN, they show the time of the whole search and the neighbours found. Each step shows the rows
- * that it has passed on. */
+ * that it has passed on.
+ *
+ * The expected matches include hidden documents, which is why a user who may read only some keys gets none. The sum
+ * over the shards does not show that one shard is slower than the others, but a profile for each would grow with the
+ * cores. */
 #include "core/search/results/search_profile.h"
 
 #include "core/base/time_units.h"

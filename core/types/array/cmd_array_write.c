@@ -1,4 +1,6 @@
-/* cmd_array_write.c: the commands that set and delete elements by index. */
+/* cmd_array_write.c: the commands that set and delete elements by index.
+ *
+ * An array's key is deleted with its last element. */
 #include "core/base/min_max.h"
 #include "core/types/array/cmd_array.h"
 

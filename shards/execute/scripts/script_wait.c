@@ -1,6 +1,5 @@
 /* script_wait.c: each shard publishes its running script in an atomic word, and the commands that wait poll these
- * words.
- *
+ * words once a millisecond.
  *
  * While all scripts are fast, server->slow_scripts is 0, and other commands need not read the words. A waiting
  * connection stores in conn->activity.last_ms the latest start time of the scripts that it waits for. It ignores

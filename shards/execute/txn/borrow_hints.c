@@ -9,7 +9,10 @@
  *
  * Names are not predicted inside EXEC, in another database, or if they come from data, from a part of an argument, or
  * from two arguments that both vary. Calls that take several contended keys in different orders often run twice, unless
- * those keys are predicted. */
+ * those keys are predicted.
+ *
+ * Sending every call to the shard of its keys helps only if they have one owner, so that is done only while the hint
+ * says so. */
 #include "shards/execute/txn/borrow_hints.h"
 
 #include "core/base/keyhash.h"

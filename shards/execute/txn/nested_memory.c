@@ -6,7 +6,10 @@
  *
  *   I1  Once a write has been refused, no write runs that may destroy the data that the refused one has read.
  *   I2  A request keeps its credit from its first measured write for as long as it stays under one limit, whatever
- *       other clients add meanwhile. */
+ *       other clients add meanwhile.
+ *
+ * A request that exceeds its room is applied in part, as after any other error at run time. A rollback could undo
+ * neither FLUSHALL nor a delivered message, and the parts of a one-phase EXEC commit independently. */
 #include "shards/execute/txn/nested_memory.h"
 
 #include "core/base/keyhash.h"

@@ -19,7 +19,10 @@
  * that it has named so far. Any shard lock recalls all loans of its shard, so frequent calls of SCAN or DBSIZE
  * repeat some scripts.
  *
- * A loan takes three trips to the key's owner: for the key, for the borrower's place, and to return the key. */
+ * A loan takes three trips to the key's owner: for the key, for the borrower's place, and to return the key. A
+ * borrower's other keys stay locked meanwhile, which limits the rate of one job queue. If a borrower took its place
+ * first, the owners of its later keys would have reserved none in their logs, and an epoch marker or a round could
+ * split the script. */
 #include "shards/execute/txn/txn_borrow.h"
 
 #include "cluster/view/redirect.h"

@@ -9,7 +9,9 @@
  * skipped unless one selector of the user allows RM, DEL and that key. In MULTI or a script, a call has the same
  * limits and stops all shards.
  *
- * Each shard's part runs under its shard lock, so it meets no lent key. */
+ * Each shard's part runs under its shard lock, so it meets no lent key.
+ *
+ * A script that loops until the cursor is 0 deletes atomically, but all clients wait for it. */
 #include "core/handlers/cmd.h"
 #include "core/handlers/generic/cmd_scan.h"
 #include "shards/execute/acl/acl_enforce.h"

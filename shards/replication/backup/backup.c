@@ -23,7 +23,10 @@
  *   I4  After a shutdown has abandoned a step, no other step starts, and the job and its frame are never freed.
  *
  * The incremental file has no checksum, so the manifest records the sizes, or a truncated copy would restore an earlier
- * state unnoticed. A restore replays that file on one thread. */
+ * state unnoticed. A restore replays that file on one thread.
+ *
+ * A backup's directory needs room for a snapshot and all writes until the seal. If a backup fills the AOF's disk,
+ * writes fail or wait until its files are deleted. */
 #include "shards/replication/backup/backup.h"
 
 #include "cluster/replication/repl_stream.h"

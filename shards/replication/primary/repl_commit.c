@@ -35,7 +35,10 @@
  * can see a write before that.
  *
  * The timeout is noticed at a tick, so UNCONFIRMED can come up to 0.2 seconds late at the default hz. At a shutdown, a
- * reply that still waits for either condition becomes that error, unless its connection closes first. */
+ * reply that still waits for either condition becomes that error, unless its connection closes first.
+ *
+ * If messages waited for acknowledgements, a primary without replicas would hold up a sentinel's PUBLISH, and the
+ * PING behind it. */
 #include "shards/replication/primary/repl_commit.h"
 
 #include "core/base/dynarray.h"

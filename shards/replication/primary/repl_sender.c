@@ -36,7 +36,11 @@
  * The primary holds new writes twice until the replica has loaded its snapshot: in the backlog, and in the senders.
  *
  * While one shard runs a long command, the other shards' writes are still sent and answered, but no round ends, so WAIT
- * waits. An established stream takes the place of an ordinary client, even if the replica is in priority-subnets. */
+ * waits. An established stream takes the place of an ordinary client, even if the replica is in priority-subnets.
+ *
+ * The records that are held behind a snapshot count against the replica's output limit, and its blocks do not.
+ * Heartbeats keep a firewall from forgetting an idle stream, so shard 0 sends them on those that still wait for
+ * their full sync. */
 #include "shards/replication/primary/repl_sender.h"
 
 #include "cluster/replication/repl_handshake.h"

@@ -3,7 +3,11 @@
  * A replica that is writable or evicts always logs and skips run-time errors, such as a RENAME of an evicted key.
  * Even under propagation-error-behavior ignore, a SELECT of a missing database ends the link. Under
  * load-error-behavior skip, the rest of a transaction is applied, and a key that the primary overwrites with a
- * skipped value is deleted. That setting does not cover the commands of a module that is not built in. */
+ * skipped value is deleted. That setting does not cover the commands of a module that is not built in.
+ *
+ * Redis skips a command that fails. Basalt lacks some of Redis's types, so by that default a migration would
+ * silently lose data. `propagation-error-behavior stop` lets an operator examine the data before a full sync
+ * replaces it. */
 #include "shards/replication/replica/replica_policy.h"
 
 #include "core/config/config_db_limits.h"

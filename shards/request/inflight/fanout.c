@@ -1,7 +1,10 @@
 /* fanout.c: splits a command into parts and collects their replies.
  *
  * The coordinator's own part also goes through its inbox. If it ran immediately, it would overtake queued commands
- * that the other parts run after. */
+ * that the other parts run after.
+ *
+ * With many shards, nearly every key of a command has its own owner. So a fan-out allocates once and not for each
+ * owner, and a split command is read once: each key goes straight into its owner's batch. */
 #include "shards/request/inflight/fanout.h"
 
 #include "core/base/mem.h"

@@ -15,7 +15,9 @@
  *       except for CONN_USAGE_CONNECTED.
  *   I2  A shard adds no total for a user that its table has deleted, and removes the total when it gets that table. So
  *       none remains once all shards have it.
- *   I3  Each increase of a counter goes into exactly one series: the user's own, or `others`. */
+ *   I3  Each increase of a counter goes into exactly one series: the user's own, or `others`.
+ *
+ * A nested command adds no time of its own, but an attempt that is rolled back does. */
 #include "shards/request/stats/user_stats.h"
 
 #include "core/base/mem.h"

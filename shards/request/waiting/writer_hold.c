@@ -3,7 +3,11 @@
  * The coordinator counts the holds by connection ID, so it does not matter whether the connection still exists. One
  * that moves to another shard leaves its holds behind, and gets new ones with its next writes.
  *
- *   I1  A connection's count is the number of its holds that have arrived, minus the releases. None has count 0. */
+ *   I1  A connection's count is the number of its holds that have arrived, minus the releases. None has count 0.
+ *
+ * The owner knows which connection has changed a key, so holds also cover scripts, transactions, replication and
+ * migration. Pausing all writes instead would slow the other clients. A client escapes only if it sends no further
+ * command and never reads its replies. */
 #include "shards/request/waiting/writer_hold.h"
 
 #include "core/base/mem.h"

@@ -36,7 +36,10 @@
  * indexes remains. A flush keeps the definitions until all primaries with slots are flushed. Otherwise the repair would
  * bring them back while a client flushes one node after the other. The older indexes are lost if a majority loses its
  * data, and a change is made before any other primary is back. While a wrong clock has put the revision ahead of the
- * time, an unconfirmed change on a failed leader may outweigh the next change. */
+ * time, an unconfirmed change on a failed leader may outweigh the next change.
+ *
+ * A change takes six round trips. The cluster bus could not carry the definitions: they may take 64 MiB, and would
+ * be saved apart from the keys. */
 #include "shards/search/definitions/definitions_job.h"
 
 #include "core/base/keyhash.h"

@@ -5,7 +5,9 @@
  * with nonblocking reads and writes.
  *
  * Shard 0 may continue at any moment. So the listeners and the table of users are read only under their mutexes, and a
- * client keeps the ID of its user, not a pointer. */
+ * client keeps the ID of its user, not a pointer.
+ *
+ * The main thread cannot read the connections that a stuck shard already has. */
 #include "shards/server/busy/fallback_server.h"
 
 #include "core/acl/acl_check.h"

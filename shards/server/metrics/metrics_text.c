@@ -8,7 +8,10 @@
  *       only if it consists of capital letters.
  *
  * Replicas, sentinels and the cluster are converted from their lines too, because typed accessors would only repeat
- * those. A redis_* series keeps redis_exporter's name even where `promtool check metrics` objects to it. */
+ * those. A redis_* series keeps redis_exporter's name even where `promtool check metrics` objects to it.
+ *
+ * Unlike in the exporter, redis_instance_info also has the label basalt_version, and redis_db_keys_cached is absent.
+ * Execution times are exported in three forms, which makes 50 series for each command in use. */
 #include "shards/server/metrics/metrics_text.h"
 
 #include "core/base/num.h"

@@ -25,7 +25,11 @@
  * LOADING.
  *
  *   I1  During a pass, a shard writes only its own element of `parts`. In the stage that finds the groups, shard 0 also
- *       has `finder` and `groups`. All else changes only between passes. */
+ *       has `finder` and `groups`. All else changes only between passes.
+ *
+ * In a cluster a report asks no other node, because memory is a matter of each node. Each shard has its own
+ * counters, since shared ones would be written for each key. The number of sampling passes grows with the logarithm
+ * of the number of keys. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/monitoring.h"

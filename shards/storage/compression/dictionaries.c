@@ -6,7 +6,9 @@
  * its database is flushed on the main port; a replayed flush, or a full sync that keeps the old data until its end,
  * does not count. One that no value has come to use is freed after an hour. No command returns a dictionary, and of
  * the files only the keys file has them. MEMORY USAGE gives a value's plain size, so it shows nothing of other
- * values. */
+ * values.
+ *
+ * A server has at most 62 dictionaries, one for each method above METHOD_PLAIN. */
 #include "shards/storage/compression/dictionaries.h"
 
 #include "core/base/time_units.h"

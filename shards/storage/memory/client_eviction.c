@@ -11,7 +11,9 @@
  *   I1  server->client_bytes plus all shards' unpublished_bytes is the sum of shard_conn.eviction_bytes over all
  *       connections. Together the shards leave at most 1/CLIENT_EVICTION_SLACK_DIVISOR of the limit unpublished.
  *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it exact
- *       before an eviction. */
+ *       before an eviction.
+ *
+ * The clients of other shards are closed by a message, and so slightly later than in Redis. */
 #include "shards/storage/memory/client_eviction.h"
 
 #include "core/base/mem.h"

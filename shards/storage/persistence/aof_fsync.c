@@ -1,7 +1,9 @@
 /* aof_fsync.c: opens, flushes and closes a shard's AOF segment, and handles its I/O errors.
  *
  * An error makes the server refuse writes with MISCONF. Under appendfsync always the server exits instead, unless a
- * write has found the disk or the quota full: the held replies then wait until there is space. */
+ * write has found the disk or the quota full: the held replies then wait until there is space.
+ *
+ * Under everysec each shard fsyncs its own segment once a second, so that cost grows with the number of shards. */
 #include "shards/storage/persistence/aof.h"
 
 #include "core/base/mem.h"

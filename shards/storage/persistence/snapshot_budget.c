@@ -17,7 +17,9 @@
  *
  * Those buffers are divided in advance. If the scans borrowed in turn, each heap would keep its freed pages for a
  * while, and the resident memory would be the sum of the peaks. With many shards and little data, blocks are therefore
- * smaller, and more large values are serialized twice. */
+ * smaller, and more large values are serialized twice.
+ *
+ * Without any limit, a slow disk would end in the kernel's OOM killer. */
 #include "shards/storage/persistence/snapshot_budget.h"
 
 #include "core/base/heap.h"

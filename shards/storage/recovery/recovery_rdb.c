@@ -6,7 +6,9 @@
  *       stores such files, after a forkless full sync. So the load starts again that way at the first command.
  *
  * Running the commands after all keys would let SWAPDB and FLUSHDB affect keys that came later. One value is decoded by
- * one thread. Without shard streams, repl-diskless-load has only one reader, because the index comes last. */
+ * one thread. Without shard streams, repl-diskless-load has only one reader, because the index comes last.
+ *
+ * The base of an AOF is loaded by no more threads than have written it. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
