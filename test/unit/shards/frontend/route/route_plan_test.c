@@ -49,6 +49,7 @@ static void check_allocations(const char *line, const char *reply, uint64_t coun
     shard->outbox.free_bytes_max = SIZE_MAX;                       /* batches are reused */
     shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
     struct conn *conn = conn_new(&shard->host, 1);
+    shard_conn_init(conn);
     for (unsigned i = 0; i < SHARD_COUNT; i++) /* a batch may go to another owner each time */
         run(fixture.server, conn, line, 0);
     run(fixture.server, conn, line, count_max + 1);
