@@ -45,6 +45,9 @@ from support.pool import Pool
 from support.reference import Reference, find_peer
 from support.server import REDIS, Server, program_under_test, redis_server
 
+pytest.register_assert_rewrite("support.remedies", "support.replica", "support.sentinel_handover", "support.shard_streams",
+                               "support.sync_election", "support.unloadable")
+
 SHARDS = (1, 2, 7)
 RESPS = (2, 3)
 STACK_DUMP_SECONDS = 120

@@ -4,12 +4,11 @@ The replies and status fields are those that Redis 8.8 uses for a failed write.
 """
 
 import pytest
-from test_failpoints import persistence_info
 
 from support import flash
 from support.no_reply import has_no_reply, send_and_confirm
 from support.cluster import Node
-from support.failpoints import failpoint_program, hits
+from support.failpoints import failpoint_program, hits, persistence_info
 from support.resp import Error
 from support.wait import wait_until
 

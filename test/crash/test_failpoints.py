@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from support.no_reply import has_no_reply, send_and_confirm
-from support.failpoints import failpoint_program
+from support.failpoints import failpoint_program, persistence_info
 from support.resp import Closed, Error, info_dict
 from support.wait import wait_until
 
@@ -43,10 +43,6 @@ def start_with_rounds(failpoint_server, count, **args):
     client = server.client()
     assert put_rounds(client, 0, count) == count
     return server, client
-
-
-def persistence_info(client):
-    return info_dict(client("INFO", "persistence"))
 
 
 def rewrite(client):

@@ -15,7 +15,8 @@ import itertools
 import random
 import re
 
-from support.resp import Error, split_line
+from support.pipelines import run_all as run
+from support.resp import split_line
 from support.server import ROOT
 
 ROW = re.compile(r'^(?:MODULE_)?TYPE\(\w+, (\w+), "([^"]+)", (\w*)', re.MULTILINE)
@@ -90,13 +91,6 @@ def filled_samples(client, types, seed, tag=""):
 
 def change(client, samples):
     run(client, [command for sample in samples for _ in range(3) for command in sample.commands("change")])
-
-
-def run(client, commands):
-    replies = client.pipeline(*commands)
-    errors = [(command, reply) for command, reply in zip(commands, replies) if isinstance(reply, Error)]
-    assert not errors, errors[0]
-    return replies
 
 
 def unknown_module_file():

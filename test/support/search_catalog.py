@@ -2,6 +2,7 @@
 
 import time
 
+from support.pipelines import run
 from support.resp import Error, Map
 from support.wait import WAIT_SECONDS_MAX, wait_until
 
@@ -9,13 +10,6 @@ CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA t TAG n NUMERIC"
 DOCUMENTS = 6000
 PAUSE = "CLIENT PAUSE 100000 WRITE"
 FILL = ("EVAL", "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 't', 'a') end", 0)
-
-
-def run(client, *commands):
-    """Returns the replies to a pipeline in which nothing may fail."""
-    replies = client.pipeline(*commands)
-    assert not [(command, reply) for command, reply in zip(commands, replies) if isinstance(reply, Error)]
-    return replies
 
 
 def add_documents(client, count, prefix="doc:"):

@@ -10,11 +10,12 @@ import pytest
 from support.no_reply import has_no_reply, send_and_confirm
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
 from support.failpoints import failpoint_program
+from support.pipelines import run
 from support.replication import NEWER_PEERS, info
 from support.resp import Error, info_dict
 from support.sample_data import describe, fill, pairs
 from support.script_limits import MB, described, exceed_each_limit
-from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle, run
+from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle
 from support.slot_migration import KEYS, SLOTS, start, start_until, status, stored_keys, wait_for_state  # noqa: F401
 from support.wait import suspend, wait_until
 

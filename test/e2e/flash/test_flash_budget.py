@@ -1,5 +1,6 @@
 """The budget for cold values: requests wait for it, and none fails half-way. With as much RAM, Redis 8.8 gives the same replies."""
 
+import functools
 import itertools
 import random
 import select
@@ -8,6 +9,7 @@ import selectors
 import pytest
 
 from support.memory import growth_below
+from support.pipelines import run_all
 from support.resp import Closed, Error, encode, info_dict
 from support.wait import wait_until
 
@@ -26,10 +28,7 @@ def stat(client, name):
     return int(info_dict(client("INFO", "memory", "stats", "flash"))[name])
 
 
-def run(client, commands, depth=10):
-    commands = list(commands)
-    for i in range(0, len(commands), depth):
-        assert {reply for reply in client.pipeline(*commands[i:i + depth]) if isinstance(reply, Error)} == set()
+run = functools.partial(run_all, depth=10)
 
 
 def fill(server, count, value=NOISE, prefix=""):

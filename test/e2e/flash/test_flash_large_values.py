@@ -2,6 +2,7 @@
 
 The reference for each case is Redis 8.8 with as much RAM as RAM and flash together."""
 
+import functools
 import json
 import random
 import shutil
@@ -10,6 +11,7 @@ import pytest
 
 from support import flash
 from support.memory import growth_below, has_sanitizer, status_bytes
+from support.pipelines import run_all
 from support.placement import one_key_per_shard
 from support.resp import Error, info_dict
 from support.wait import wait_until
@@ -38,11 +40,7 @@ def stat(client, name):
     return float(info_dict(client("INFO", "flash", "stats", "memory"))[name])
 
 
-def run(client, commands, depth=10):
-    commands = list(commands)
-    replies = [reply for i in range(0, len(commands), depth) for reply in client.pipeline(*commands[i:i + depth])]
-    assert {reply for reply in replies if isinstance(reply, Error)} == set()
-    return replies
+run = functools.partial(run_all, depth=10)
 
 
 def move_everything(client):

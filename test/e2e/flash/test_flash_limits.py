@@ -1,11 +1,13 @@
 """The flash tier under greedy clients and hurried operators: no crash, and no OOM or eviction while the file has room."""
 
+import functools
 import random
 
 import pytest
 
 from support import stall
 from support.failpoints import failpoint_program
+from support.pipelines import run_all
 from support.placement import client_on, keys_of
 from support.resp import Error, encode, info_dict
 from support.wait import wait_for_info, wait_until
@@ -22,10 +24,7 @@ def stat(client, name):
     return int(info_dict(client("INFO", "memory", "stats"))[name])
 
 
-def run(client, commands, depth=50):
-    commands = list(commands)
-    for i in range(0, len(commands), depth):
-        assert {reply for reply in client.pipeline(*commands[i:i + depth]) if isinstance(reply, Error)} == set()
+run = functools.partial(run_all, depth=50)
 
 
 @pytest.mark.axes("rows", "total_mb")

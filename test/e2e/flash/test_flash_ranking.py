@@ -2,12 +2,14 @@
 
 The reference for each case is Redis 8.8 with as much RAM as RAM and flash together."""
 
+import functools
 import random
 
 import pytest
 
+from support.pipelines import run_all
 from support.placement import client_on, keys_of
-from support.resp import Error, info_dict
+from support.resp import info_dict
 from support.wait import wait_until
 
 NOISE = random.Random(0).randbytes(1 << 20)
@@ -25,11 +27,7 @@ def stat(client, name):
     return float(info_dict(client("INFO", "flash", "stats"))[name])
 
 
-def run(client, commands, depth=10):
-    commands = list(commands)
-    replies = [reply for i in range(0, len(commands), depth) for reply in client.pipeline(*commands[i:i + depth])]
-    assert {reply for reply in replies if isinstance(reply, Error)} == set()
-    return replies
+run = functools.partial(run_all, depth=10)
 
 
 def fill(client, prefix, count, size):

@@ -1,8 +1,11 @@
 """Eviction behaves as in one cache, whatever the skew over shards, tags, databases and sizes.
 Expected values: Redis 8.8.0, which has one keyspace. RESTORE makes keys old without waiting."""
 
+import functools
+
 import pytest
 
+from support.pipelines import run_all
 from support.resp import Error, info_dict
 
 pytestmark = pytest.mark.parametrize("server", [(1, "io_uring"), (4, "io_uring"), (16, "epoll")], indirect=True,
@@ -18,11 +21,7 @@ def stat(client, name):
     return int(info_dict(client("INFO", "everything"))[name])
 
 
-def run(client, commands, depth=20):
-    commands = list(commands)
-    replies = [reply for i in range(0, len(commands), depth) for reply in client.pipeline(*commands[i:i + depth])]
-    assert not [reply for reply in replies if isinstance(reply, Error)]
-    return replies
+run = functools.partial(run_all, depth=20)
 
 
 def kept(client, prefix, count):
@@ -45,7 +44,7 @@ def full_cache(server, policy, prefix="old"):
     client("CONFIG", "SET", "maxmemory-policy", policy, "maxmemory-samples", 10)
     payload = client.pipeline(("SET", "k", VALUE), ("DUMP", "k"), ("DEL", "k"))[1]
     age = ("FREQ", 0) if policy.endswith("lfu") else ("IDLETIME", 1000)
-    run(client, (("RESTORE", f"{prefix}{i}", HOUR_MS, payload, *age) for i in range(KEYS)), 200)
+    run(client, (("RESTORE", f"{prefix}{i}", HOUR_MS, payload, *age) for i in range(KEYS)), depth=200)
     limit(client, policy)
     return client
 
@@ -104,7 +103,7 @@ def test_eviction_of_small_keys_keeps_up_with_large_writes(server):
     client = server.client()
     client("DEBUG", "POPULATE", 60000, "k", 32)
     maxmemory = limit(client, "allkeys-lru")
-    run(client, (("SET", f"large{i}", bytes(100000)) for i in range(30)), 1)
+    run(client, (("SET", f"large{i}", bytes(100000)) for i in range(30)), depth=1)
     used = int(info_dict(client("INFO", "memory"))["used_memory"])  # the other sections take memory on each shard
     assert used < maxmemory + MB / 2
 

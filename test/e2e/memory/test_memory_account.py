@@ -1,12 +1,14 @@
 """used_memory comes from the allocator, and no command takes a full server further over its limit.
 Expected values: docs/reference/LIMITS.md, and Redis 8.8.0 where a test says so."""
 
+import functools
 import json
 import random
 
 import pytest
 
 from support.memory import growth_below
+from support.pipelines import run_all
 from support.placement import client_on, keys_of
 from support.resp import Error, encode, info_dict
 from support.wait import let_time_pass, wait_until
@@ -24,10 +26,7 @@ def send(client, commands):
     return [reply for at in range(0, len(commands), 200) for reply in client.pipeline(*commands[at:at + 200])]
 
 
-def run(client, commands):
-    replies = send(client, commands)
-    assert not [reply for reply in replies if isinstance(reply, Error)]
-    return replies
+run = functools.partial(run_all, depth=200)
 
 
 def limit(client, policy, extra):

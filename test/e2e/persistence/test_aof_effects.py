@@ -6,7 +6,8 @@ import re
 
 import pytest
 
-from support.resp import Error, encode, info_dict, parse, split_line
+from support.pipelines import run
+from support.resp import encode, info_dict, parse, split_line
 from support.sample_data import describe
 from support.server import redis_server
 from support.wait import wait_until
@@ -22,12 +23,6 @@ CONTEXTS = {
     "script": lambda args: [("EVAL", "return redis.call(unpack(ARGV))", 1, "{a}", *args)],
     "restarted": lambda args: [("EVAL", "redis.call(unpack(ARGV)) redis.call('GET', '{b}')", 1, "{a}", *args)],
 }
-
-
-def run(client, *commands):
-    replies = client.pipeline(*commands)
-    assert not any(isinstance(reply, Error) for reply in replies), replies
-    return replies
 
 
 def aof(server):

@@ -10,11 +10,8 @@ from support.data_types import unknown_module_file
 from support.replication import info, start_replica, wait_for_replicas
 from support.segments import replace_effect
 from support.server import program_under_test, tool
+from support.unloadable import AOF, OPTION, SKIP, STOP, refused_start
 from support.wait import wait_until
-
-AOF = {"appendonly": "yes"}
-SKIP, STOP = {"load-error-behavior": "skip"}, {"load-error-behavior": "stop"}
-OPTION = "--load-error-behavior skip"
 
 
 def string(data):
@@ -32,12 +29,6 @@ def set_with_a_repeated_member(key, member=b"m"):
 
 def strings(*keys):
     return b"".join(b"\0" + string(key) + string(b"v") for key in keys)
-
-
-def refused_start(server, **args):
-    server.start(wait=False, args=args)
-    assert server.wait_for_exit() == 1
-    return server.log_since_start()
 
 
 def files(server, suffix=""):

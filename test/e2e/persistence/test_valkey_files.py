@@ -6,12 +6,12 @@ import random
 import struct
 
 import pytest
-from test_skip_unloadable import AOF, OPTION, SKIP, refused_start
 
 from support.compression import COMMANDS, compressed_file, envelope, frame, with_wrong_last_byte
 from support.replication import info
 from support.resp import encode
 from support.server import tool
+from support.unloadable import AOF, OPTION, SKIP, refused_start
 from support.valkey_rdb import PATH_HASH, PATH_HASH_PAYLOAD, string, string_key, updates, valkey_file
 
 SMALL = valkey_file(string_key(b"k"))

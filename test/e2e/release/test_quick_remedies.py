@@ -7,13 +7,14 @@ import shutil
 import socket
 
 import pytest
-from test_troubleshooting import MEGABYTE, configure, fails_to_start, logs, shows
 
 from support import stall
 from support.cluster import Node, create_cluster, meet
 from support.compression import compressed_file, with_wrong_last_byte
 from support.fake_primary import FakePrimary
+from support.pipelines import run
 from support.placement import client_on, one_key_per_shard
+from support.remedies import MEGABYTE, configure, fails_to_start, logs, shows
 from support.replication import RawReplica, info
 from support.resp import Client, Error, info_dict
 from support.sentinel import Deployment
@@ -23,12 +24,6 @@ from support.valkey_rdb import string_key, valkey_file
 from support.wait import wait_for_info, wait_until
 
 FILE = valkey_file(string_key(b"k"))
-
-
-def run(client, *commands):
-    replies = client.pipeline(*commands)
-    assert not any(isinstance(reply, Error) for reply in replies), replies
-    return replies
 
 
 def cure(client, command, words, *remedy):

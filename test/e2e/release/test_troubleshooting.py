@@ -14,37 +14,17 @@ from support import tls
 from support.cluster import create_cluster, wait_for_agreement
 from support.mounts import mounted
 from support.placement import keys_of
+from support.remedies import MEGABYTE, configure, fails_to_start, logs, shows
 from support.resp import Closed, info_dict
 from support.sentinel import Deployment
 from support.server import free_port, tool
 from support.wait import suspend, wait_for_info, wait_until
-
-MEGABYTE = "x" * (1 << 20)
 
 
 @pytest.fixture(autouse=True)
 def only_long(long):
     if long < 2:
         pytest.skip("repeats what the tests of each feature cover: runs in the long tier")
-
-
-def shows(text, words):
-    """Whether a line of `text` has these words. An ellipsis stands for anything, as in the guide."""
-    return re.search(".*".join(map(re.escape, words.split("…"))), str(text))
-
-
-def logs(server, words):
-    return wait_until(lambda: shows(server.log_since_start(), words))
-
-
-def fails_to_start(server, words, **args):
-    before = dict(server.args)
-    assert server.start(wait=False, args=args).wait_for_exit() == 1 and shows(server.log_since_start(), words)
-    server.args = before
-
-
-def configure(client, *words):
-    assert client("CONFIG", "SET", *words) == "OK"
 
 
 def redis_cli(*words):

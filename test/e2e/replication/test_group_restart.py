@@ -4,12 +4,9 @@ import concurrent.futures
 import contextlib
 import os
 import shutil
-import signal
 import subprocess
 
 import pytest
-from test_sync_election import (SLOT_BYTES, STATE_FILE, SYNC_LINES, ask, block_state_file, deploy, force_failover, increment,  # noqa: F401
-                                site, state, term_of, wait_for_membership)
 
 from support.cluster import create_cluster
 from support.failpoints import failpoint_program
@@ -17,49 +14,17 @@ from support.mounts import mounted
 from support.resp import Closed, Error
 from support.sentinel import FAST
 from support.server import ServerDied, free_port
+from support.sync_election import (ALWAYS, STATE_FILE, SYNC_LINES, ask, await_failover, block_state_file, crash, deploy,  # noqa: F401
+                                   force_failover, increment, lose_page_cache, site, state, term_of, wait_for_aofs,
+                                   wait_for_membership, write_to_all)
 from support.wait import wait_for_info, wait_until
 
-ALWAYS = ["appendonly yes", "appendfsync always"]
 KEYS = [f"key{i}" for i in range(8)]
 SCRIPT = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end return tonumber(redis.call('GET', KEYS[1]))"
 
 
 def aof_of(node):
     return node.data_dir / "appendonlydir"
-
-
-def lose_page_cache(node):
-    """Like a restart of the machine, this invalidates the slot of the state file that is never fsynced."""
-    with open(node.data_dir / STATE_FILE, "r+b") as file:
-        file.seek(2 * SLOT_BYTES)
-        file.write(bytes(SLOT_BYTES))
-
-
-def write_to_all(primary, replicas):
-    value = increment(primary)
-    with primary.client() as client:
-        wait_until(lambda: client.pipeline("SET b 1", f"WAIT {replicas} 0") == ["OK", replicas])
-    return value
-
-
-def wait_for_aofs(primary, replicas):
-    """A replica writes its AOF anew after a full sync."""
-    wait_until(lambda: primary.client().pipeline("SET b 1", f"WAITAOF 0 {replicas} 2000")[1][1] == replicas)
-
-
-def crash(*nodes):
-    for node in nodes:
-        node.process.send_signal(signal.SIGSTOP)
-    for node in nodes:
-        node.kill()
-
-
-def await_failover(site, nodes):
-    """Returns the node that accepts writes."""
-    site.detect_quickly()
-    primary = wait_until(lambda: next((node for node in nodes if ask(node, "SET", "b", 1) == "OK"), None), seconds=90)
-    site.wait_for_primary(primary)
-    return primary
 
 
 def crash_during_writes(primary, nodes):

@@ -4,8 +4,8 @@ import pytest
 
 from support.cluster import Node, create_cluster, meet, replicate
 from support.slot_migration import Gate
+from support.sync_election import SYNC_LINES, ask, deploy, site, state, wait_for_membership  # noqa: F401
 from support.wait import wait_until
-from test_sync_election import SYNC_LINES, ask, deploy, site, state, wait_for_membership  # noqa: F401
 
 STOPS = pytest.mark.parametrize("stop", ["kill", "terminate"])
 

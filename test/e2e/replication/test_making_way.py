@@ -8,10 +8,9 @@ import pytest
 from support.cluster import create_cluster
 from support.replication import DEBUG
 from support.sentinel import Deployment
+from support.sentinel_handover import deploy_watched, state
+from support.sync_election import ask, deploy, site  # noqa: F401
 from support.wait import suspend, wait_until
-from test_restarted_roles import deploy_watched
-from test_sentinel_handover import ask, site, state  # noqa: F401
-from test_sync_election import deploy
 
 KEYS = [f"{{b}}{i}" for i in range(100)]
 SUPERSEDED = "may lack acknowledged writes"

@@ -5,9 +5,9 @@ import threading
 import pytest
 
 from support.replication import info
+from support.shard_streams import KEYS, assert_same, counts_of, follow, node, promote, proxied, syncs, write  # noqa: F401
 from support.stream_proxy import HEARTBEAT, LINK
 from support.wait import wait_until
-from test_shard_streams import KEYS, assert_same, counts_of, follow, node, promote, proxied, syncs, write  # noqa: F401
 
 
 def leave_gap(primary, proxy, replica, seed):

@@ -6,10 +6,10 @@ Redis 8.8.0, with min-replicas-to-write in place of that setting, keeps every wr
 import signal
 
 import pytest
-from test_group_restart import lose_page_cache
-from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, site, state, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
+from support.sync_election import (STATE_FILE, ask, deploy, force_failover, increment, lose_page_cache, site, state,  # noqa: F401
+                                   wait_for_membership)
 from support.wait import suspend, wait_until
 
 

@@ -15,67 +15,18 @@ from support import peer_writes
 from support.cold import COMPRESS_ALL
 from support.no_reply import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
-from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary, make_rdb
+from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, make_rdb
 from support.guides import code_blocks
-from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info
+from support.replica import catch_up, connect, fake, follow, follow_fake, node, wait_for_link  # noqa: F401
+from support.replication import FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info
 from support.resp import Error, info_dict
 from support.sample_data import commands_of, fill
 from support.server import REDIS
 from support.wait import suspend, wait_for_info, wait_until
 
-ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb",
-                "repl-diskless-sync": "no", "hz": 100}
 LARGE_RDB = make_rdb(*[f"k{i}" for i in range(70000)])  # above loading-process-events-interval-bytes
 LIBRARY = "#!lua name=%s\nredis.register_function('f', function() return 7 end)"
 READONLY = "READONLY You can't write against a read only replica."
-
-
-@pytest.fixture
-def node(new_server):
-    """Starts a server, by default Basalt, and returns a connection with the attribute `server`."""
-    def start(program=None, shards=3, backend="io_uring", **args):
-        args = ARGS | {name.replace("_", "-"): value for name, value in args.items()}
-        return connect(new_server(program=program, shards=shards, backend=backend, args=args))
-    return start
-
-
-@pytest.fixture
-def fake():
-    with closing(FakePrimary()) as primary:
-        yield primary
-
-
-def connect(server):
-    client = server.client()
-    client.server = server
-    return client
-
-
-def wait_for_link(replica, status="up"):
-    wait_until(lambda: info_dict(replica("INFO", "replication")).get("master_link_status") == status)
-
-
-def follow(replica, primary):
-    assert replica("REPLICAOF", "127.0.0.1", primary.server.port) == "OK"
-    wait_for_link(replica)
-    return replica
-
-
-def follow_fake(replica, fake):
-    assert replica("REPLICAOF", "127.0.0.1", fake.port) == "OK"
-    fake.accept()
-    fake.send_rdb()
-    fake.apply()
-    return replica
-
-
-def catch_up(primary, *replicas, may_fail=False):
-    for replica in replicas:
-        def has_caught_up():
-            state = info_dict(replica("INFO", "replication"))
-            assert "cannot apply" not in state.get("master_link_error", "") or may_fail, state["master_link_error"]
-            return state["master_link_status"] == "up" and state["slave_repl_offset"] == info(primary, "master_repl_offset")
-        wait_until(has_caught_up)
 
 
 def assert_converges(primary, *replicas, reference=None):

@@ -5,12 +5,11 @@ The primary is scripted, from the sources that support/valkey_rdb.py and support
 import random
 
 import pytest
-from test_replica import catch_up, fake, follow, follow_fake, node  # noqa: F401
-from test_replica_sync import files, offer, restart, wait_for_failures
 
 from support.compression import COMMANDS, compressed_file, envelope, frame, lz4_pieces, with_wrong_last_byte
 from support.fake_primary import REPLID
 from support.memory import growth_below
+from support.replica import catch_up, fake, files, follow, follow_fake, node, offer, restart, wait_for_failures  # noqa: F401
 from support.replication import RawReplica, info
 from support.resp import encode
 from support.valkey_rdb import PATH_HASH, PATH_HASH_PAYLOAD, string_key, updates, valkey_file

@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from support.replica import CROSSED, NEW, renames
 from support.replication import (DEBUG, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info, start_replica,
                                  wait_for_replicas)
 from support.server import REDIS, tool
@@ -12,13 +13,6 @@ from support.wait import wait_for_info, wait_until
 
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-diskless-sync-delay": 0}
 SWAP = ["LPUSH tmp", "RPUSH LPUSH", "tmp RPUSH"]
-NEW, CROSSED = ["LPUSH front", "RPUSH back"], ["LPUSH back", "RPUSH front"]
-
-
-def renames(*lines):
-    """Server arguments for lines such as "DEL remove"; a single word is disabled."""
-    words = [word for line in lines for word in ["--rename-command", *(line.split() + [""])[:2]]]
-    return {"rename-command": words[1:]}
 
 
 @pytest.mark.parametrize("shards, theirs", [(1, True), (4, False), (16, True)])

@@ -1,8 +1,7 @@
 """A slow reader of a replica delays only the shard that it reads from."""
 
-from test_shard_streams import KEYS, follow, node  # noqa: F401
-
 from support.placement import client_on
+from support.shard_streams import KEYS, follow, node  # noqa: F401
 from support.wait import let_time_pass
 
 

@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 from support.memory import growth_below
-from test_replica import catch_up, connect, fake, follow, follow_fake, node, wait_for_link  # noqa: F401
 
 from support.cluster import Node, meet
 from support.failpoints import failpoint_program
 from support.fake_primary import REPLID, make_rdb
+from support.replica import (catch_up, fake, files, follow, follow_fake, node, offer, restart, wait_for_failures,  # noqa: F401
+                             wait_for_link)
 from support.replication import PEERS, info
 from support.resp import Error, info_dict
 from support.server import REDIS
@@ -21,25 +22,6 @@ SHARD_COUNTS = [1, 4, 16]
 SMALL_IS_LARGE = {"loading_process_events_interval_bytes": 1024}
 NEW = make_rdb(*[f"new{i}" for i in range(200)])
 UNLOADABLE = make_rdb(*[f"new{i}" for i in range(200)], "new0")  # only a load finds the duplicate
-
-
-def files(replica):
-    return sorted(path.name for path in replica.server.data_dir.glob("*.rdb*"))
-
-
-def restart(replica, **args):
-    replica.server.kill()
-    return connect(replica.server.start(args=args))
-
-
-def offer(replica, fake, rdb):
-    assert replica("REPLICAOF", "127.0.0.1", fake.port) == "OK"
-    fake.accept()
-    fake.send_rdb(rdb)
-
-
-def wait_for_failures(replica, count):
-    wait_until(lambda: int(info_dict(replica("INFO")).get("master_link_failures", 0)) >= count)
 
 
 # ---- memory ----

@@ -4,10 +4,10 @@ import random
 import signal
 
 import pytest
-from test_shard_streams import KEYS, assert_same, follow, node, promote, proxied, syncs  # noqa: F401
 
 from support.replication import info
 from support.resp import Error
+from support.shard_streams import KEYS, assert_same, follow, node, promote, proxied, syncs  # noqa: F401
 from support.stream_proxy import LINK
 from support.wait import suspend, wait_until
 

@@ -6,13 +6,14 @@ import shutil
 import socket
 
 import pytest
-from test_sentinel_handover import CHANNEL, STATE_FILE, ask, deploy, named_port, site, state  # noqa: F401
 
 from support.cluster import create_cluster
 from support.mounts import mounted
 from support.resp import WAIT_SECONDS_MAX, Closed
 from support.sentinel import FAST
+from support.sentinel_handover import CHANNEL, deploy, deploy_watched, named_port, state
 from support.server import can_listen_on
+from support.sync_election import STATE_FILE, ask, site  # noqa: F401
 from support.wait import wait_until
 
 
@@ -206,15 +207,6 @@ def test_a_cache_primary_that_crashes_is_replaced_and_empties_no_replica(site, a
     shutil.rmtree(old.data_dir / "appendonlydir", ignore_errors=True)
     old.start()
     wait_until(lambda: all(ask(node, "GET", "a") == b"1" for node in nodes) and state(old)["role"] == "slave")
-
-
-def deploy_watched(site, *lines_of_each):
-    """Returns the data nodes, once all have a key and know of the sentinel."""
-    primary, *replicas = nodes = deploy(site, *lines_of_each)
-    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
-    assert primary.client().pipeline("SET a 1", f"WAIT {len(replicas)} 0") == ["OK", len(replicas)]
-    wait_until(lambda: all("failover_possible" in state(node) for node in replicas))
-    return nodes
 
 
 @pytest.mark.parametrize("appendonly", ["no", "yes"])

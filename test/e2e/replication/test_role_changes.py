@@ -1,9 +1,9 @@
 """Under min-replicas-to-ack, a change of the primary leaves no node in its old place."""
 
 import pytest
-from test_sync_election import SYNC_LINES, ask, deploy, increment, site, state, wait_for_membership  # noqa: F401
 
 from support.sentinel import Node
+from support.sync_election import SYNC_LINES, ask, deploy, increment, site, state, wait_for_membership  # noqa: F401
 from support.wait import wait_until
 
 

@@ -9,7 +9,6 @@ import time
 from pathlib import Path
 
 import pytest
-from test_sentinel_handover import state
 import redis.sentinel
 
 from support import network
@@ -17,6 +16,7 @@ from support.failpoints import failpoint_program
 from support.guides import code_blocks
 from support.resp import info_dict
 from support.sentinel import PEER, Deployment, fields
+from support.sentinel_handover import state
 from support.server import ROOT, ServerDied, can_listen_on, free_port, program_under_test
 from support.wait import suspend, wait_until
 

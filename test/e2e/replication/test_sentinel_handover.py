@@ -12,57 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.resp import Closed, Error, info_dict
-from support.sentinel import FAST, PEER, Deployment
+from support.resp import Closed, Error
+from support.sentinel import FAST, PEER
+from support.sentinel_handover import CHANNEL, NEVER_MS, deploy, named_port, state
+from support.sync_election import STATE_FILE, ask, site  # noqa: F401
 from support.wait import suspend, wait_until
 
-NEVER_MS = 600000
-STATE_FILE = "group-dump.rdb.state"
-CHANNEL = "__sentinel__:handover"
 ALWAYS = "shutdown-on-sigterm failover"
 SYNC = ["min-replicas-to-ack 1", f"min-replicas-ack-timeout {NEVER_MS}"]
-
-
-@pytest.fixture
-def site():
-    deployment = Deployment()
-    yield deployment
-    deployment.stop()
-
-
-def ask(node, *command):
-    """Repeats a harmless command if a sentinel disconnects the client."""
-    while True:
-        with contextlib.suppress(Closed, ConnectionResetError):
-            return node(*command)
-
-
-def state(node):
-    return info_dict(ask(node, "INFO"))
-
-
-def deploy(site, *lines_of_each, common=(), sentinels=({"quorum": 1},)):
-    """Returns the data nodes."""
-    nodes = [site.add_data("shards 2", "shutdown-timeout 600", "repl-ping-replica-period 600", "repl-timeout 6000", *common, *lines, program=None)
-             for lines in lines_of_each]
-    for options in sentinels:
-        sentinel = site.add_sentinel(f"sentinel down-after-milliseconds m {NEVER_MS}", **options)
-        assert sentinel("SENTINEL", "SET", "m", "failover-timeout", NEVER_MS) == "OK"
-        assert sentinel("SENTINEL", "DEBUG", "tilt-trigger", NEVER_MS, "election-timeout", NEVER_MS,
-                        "min-link-reconnect-period", NEVER_MS) == "OK"
-        wait_until(lambda: sentinel.info()["sentinel_tilt"] == "0")  # it may have stalled under the default trigger
-    site.wait_for_discovery()
-    if "min-replicas-to-ack 1" in common:
-        wait_until(lambda: all(state(node).get("member_replicas") == str(len(nodes) - 1) for node in nodes))
-    basalt_count = sum(options.get("program") is None for options in sentinels)
-    wait_until(lambda: nodes[0]("PUBSUB", "NUMSUB", CHANNEL)[1] == basalt_count)
-    for sentinel in site.sentinels:
-        assert sentinel("SENTINEL", "DEBUG", "ping-period", NEVER_MS, "info-period", NEVER_MS) == "OK"
-    return nodes
-
-
-def named_port(sentinel):
-    return int(sentinel("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m")[1])
 
 
 def count_up(client, key):

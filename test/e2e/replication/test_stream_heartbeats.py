@@ -4,9 +4,8 @@ import collections
 import contextlib
 import re
 
-from test_shard_streams import KEYS, assert_same, follow, node, proxied, syncs  # noqa: F401
-
 from support.replication import info
+from support.shard_streams import KEYS, assert_same, follow, node, proxied, syncs  # noqa: F401
 from support.stream_proxy import HEARTBEAT, StreamProxy
 from support.wait import wait_until
 

@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import os
-import re
 import signal
 
 import pytest
@@ -12,83 +11,13 @@ from support import network, operator_rounds
 from support.cluster import Node, create_cluster, meet, replicate
 from support.mounts import mounted
 from support.rdb_bytes import crc64
-from support.resp import Closed, Error, info_dict
-from support.sentinel import FAST, PEER, Deployment, fields
+from support.resp import Error
+from support.sentinel import FAST, PEER, Deployment
 from support.server import program_under_test
+from support.sync_election import (STATE_FILE, SYNC, SYNC_LINES, ask, deploy, force_failover, increment, members,  # noqa: F401
+                                   saved_record, site, state, term_of, wait_for_membership)
 from support.sync_failover import GROUPS, Setup
 from support.wait import suspend, wait_until
-
-STATE_FILE = "group-dump.rdb.state"
-SLOT_BYTES = 8192  # of the state file: two durable slots, and the mirror
-SYNC = {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 60000}
-SYNC_LINES = [f"{name} {value}" for name, value in SYNC.items()]
-
-
-@pytest.fixture
-def site():
-    deployment = Deployment()
-    yield deployment
-    deployment.stop()
-
-
-def ask(node, *command):
-    """Repeats a harmless command if a sentinel disconnects the client."""
-    while True:
-        with contextlib.suppress(Closed, ConnectionResetError):
-            return node(*command)
-
-
-def state(node):
-    return info_dict(ask(node, "INFO", "replication"))
-
-
-def term_of(node):
-    return int(state(node)["acceptor"].split("-")[2])
-
-
-def saved_record(node):
-    """The numbers in the latest durable slot of the state file: ID, promise, term, version, offset and so on."""
-    data = (node.data_dir / STATE_FILE).read_bytes()
-    slot = max(data[:SLOT_BYTES], data[SLOT_BYTES:2 * SLOT_BYTES], key=lambda slot: int.from_bytes(slot[8:16], "little"))
-    return re.search(rb"\d{19}(-\d+){6}", slot)[0].decode().split("-")
-
-
-def block_state_file(directory):
-    """Puts a directory in its place, and returns the function that removes that."""
-    def replace():
-        (directory / STATE_FILE).unlink()
-        with contextlib.suppress(FileExistsError):  # the node has written it again
-            (directory / STATE_FILE).mkdir()
-            return True
-
-    wait_until(replace)
-    return (directory / STATE_FILE).rmdir
-
-
-def increment(primary):
-    """Waits until the primary has the replicas to accept a write."""
-    wait_until(lambda: ask(primary, "SET", "b", 1) == "OK")
-    return primary("INCR", "a")
-
-
-def wait_for_membership(*nodes, replicas=None):
-    wait_until(lambda: all(state(node).get("member_replicas") == str(replicas or len(nodes) - 1) for node in nodes))
-
-
-def deploy(site, *lines_of_each):
-    """Returns the data nodes and the sentinel."""
-    nodes = [site.add_data(*SYNC_LINES, "shards 2", *lines, program=None) for lines in lines_of_each]
-    sentinel = site.add_sentinel(quorum=1)
-    site.wait_for_discovery()
-    wait_for_membership(*nodes)
-    return *nodes, sentinel
-
-
-def force_failover(sentinel, *replicas):
-    """Returns those that are promoted."""
-    assert sentinel("SENTINEL", "DEBUG", "ping-period", 10000, "info-period", 10000) == "OK"  # so that a stall excludes no replica
-    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK")
-    return wait_until(lambda: [node for node in replicas if state(node)["role"] == "master"])
 
 
 def refusal(sentinel):
@@ -649,10 +578,6 @@ def test_a_reset_replica_returns_without_its_promise_from_a_failed_election(new_
 
 
 # ---- groups, addresses and REPLGROUP ----
-
-
-def members(node):
-    return sorted((member["address"], member["state"], member["link"]) for member in map(fields, node("REPLGROUP", "MEMBERS")))
 
 
 def restore_snapshot(primary):

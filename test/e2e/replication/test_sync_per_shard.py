@@ -8,11 +8,10 @@ import socket
 import threading
 
 import pytest
-from test_replica import catch_up, connect, follow, node  # noqa: F401
-from test_replica_sync import files, restart, wait_for_failures
 
 from support.failpoints import failpoint_program
 from support.memory import growth_below
+from support.replica import catch_up, connect, files, follow, node, restart, wait_for_failures  # noqa: F401
 from support.replication import DEBUG, info
 from support.wait import suspend, wait_for_info, wait_until
 

@@ -9,16 +9,16 @@ import shutil
 import time
 
 import pytest
-from test_replica_names import CROSSED, NEW, renames
-from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
 
 from support import cluster, stall
 from support.failpoints import failpoint_program
 from support.fake_primary import FakePrimary
 from support.placement import client_on, one_key_per_shard
+from support.replica import CROSSED, NEW, connect, renames
 from support.replication import info, start_replica
 from support.resp import Error
 from support.server import REDIS, tool
+from support.shard_streams import KEYS, assert_same, counts_of, follow, node, proxied, syncs  # noqa: F401
 from support.stream_proxy import LINK
 from support.wait import wait_for_info, wait_until
 

@@ -5,9 +5,10 @@ import threading
 import pytest
 
 from support.cluster import create_cluster
+from support.pipelines import run
 from support.replication import DEBUG, info
 from support.resp import Error
-from support.search_catalog import CREATE, add_documents, as_dict, index_info, run
+from support.search_catalog import CREATE, add_documents, as_dict, index_info
 from support.shard_ports import start_with_shard_ports
 from support.wait import wait_for_info, wait_until
 

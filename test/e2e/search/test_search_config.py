@@ -1,7 +1,7 @@
 """FT.CONFIG changes what CONFIG does, with the same permission. test/compat compares its replies with RediSearch's."""
 
 from support.cluster import create_cluster
-from support.data_types import run
+from support.pipelines import run_all as run
 
 
 def test_every_option_accepts_its_own_value(new_server):

@@ -14,9 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.cluster import Node, create_cluster, meet, wait_for_agreement
+from support.pipelines import run
 from support.replication import NEWER_PEERS, info
 from support.resp import Error, encode
-from support.search_catalog import CREATE, PAUSE, as_dict, index_info, run
+from support.search_catalog import CREATE, PAUSE, as_dict, index_info
 from support.server import REDIS, can_listen_on
 from support.slot_migration import Gate, start, start_until, wait_for_state  # noqa: F401
 from support.wait import let_time_pass, suspend, wait_until

@@ -4,9 +4,10 @@ import re
 
 import pytest
 
+from support.pipelines import run
 from support.replication import DEBUG, info, wait_for_replicas
 from support.resp import encode
-from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle, run
+from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle
 from support.server import NEWER_PEERS
 from support.wait import wait_for_info, wait_until
 

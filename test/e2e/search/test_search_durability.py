@@ -8,9 +8,10 @@ import pytest
 
 from support.failpoints import failpoint_program
 from support.fake_primary import FakePrimary
+from support.pipelines import run
 from support.replication import DEBUG, RawReplica, info, wait_for_replicas
 from support.resp import Error, encode
-from support.search_catalog import CREATE, add_documents, index_info, run
+from support.search_catalog import CREATE, add_documents, index_info
 from support.server import tool
 from support.wait import wait_for_info, wait_until
 

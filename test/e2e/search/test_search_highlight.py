@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from support.cluster import create_cluster
-from support.data_types import run
+from support.pipelines import run_all as run
 from support.replication import info
 from support.wait import wait_until
 

@@ -6,8 +6,9 @@ import struct
 import pytest
 
 from support.cluster_twin import Twin
+from support.pipelines import run
 from support.resp import Error
-from support.search_catalog import as_dict, run
+from support.search_catalog import as_dict
 from support.search_hybrid import SCHEMA, RandomHybrid, random_document, steps_of, without_times
 
 ARGS = {"search-timeout": 0}

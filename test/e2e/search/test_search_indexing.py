@@ -5,9 +5,10 @@ import signal
 import pytest
 
 from support.cluster import create_cluster
+from support.pipelines import run
 from support.replication import DEBUG, wait_for_replicas
 from support.resp import Error, encode, info_dict
-from support.search_catalog import as_dict, index_info, run
+from support.search_catalog import as_dict, index_info
 from support.wait import suspend, wait_until
 
 ARGS = DEBUG | {"search-timeout": 0, "repl-diskless-sync-delay": 0, "save": ""}

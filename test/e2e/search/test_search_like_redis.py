@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from support.data_types import run
+from support.pipelines import run_all as run
 from support.replication import DEBUG
 from support.resp import Error
 from support.wait import wait_until

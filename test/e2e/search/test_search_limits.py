@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from support.data_types import run
 from support.memory import growth_below
+from support.pipelines import run_all as run
 from support.search_catalog import index_info
 
 DEEP = "[" + "[" * 40 + "]" * 40 + ',[[[[[[{"z":"x"}]]]]]]]'

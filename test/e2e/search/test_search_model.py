@@ -11,7 +11,7 @@ from collections import Counter
 
 import pytest
 
-from support.data_types import run
+from support.pipelines import run_all as run
 from support.replication import DEBUG, info
 from support.resp import Error, info_dict
 from support.wait import wait_for_info, wait_until

@@ -4,7 +4,8 @@ import struct
 
 import pytest
 
-from support.search_catalog import as_dict, run
+from support.pipelines import run
+from support.search_catalog import as_dict
 from support.search_hybrid import steps_of, without_times
 
 PARAMS = ("PARAMS", 2, "q", struct.pack("<f", 0))

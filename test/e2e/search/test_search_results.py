@@ -7,8 +7,8 @@ import statistics
 import struct
 
 import pytest
+from support.pipelines import run_all as run
 
-from support.data_types import run
 
 FIRST = b'{"name":"Zoe","age":31.5,"tags":["a","B"],"sizes":[3,1],"home":{"city":"Oslo"},"ok":true,"none":null}'
 SECOND = b'{"name":"Al","age":7,"tags":["b"],"sizes":[2]}'

@@ -5,8 +5,8 @@ import socket
 import pytest
 
 from support.cluster import create_cluster
-from support.data_types import run
 from support.memory import growth_below
+from support.pipelines import run_all as run
 from support.placement import shard_of
 from support.replication import DEBUG, RawReplica, info, start_replica
 from support.resp import Error, encode, info_dict

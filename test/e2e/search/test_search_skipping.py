@@ -9,8 +9,8 @@ import pytest
 from support.cluster import Node, create_cluster, meet, wait_for_agreement
 from support.cluster_twin import slot_of
 from support.flash import SPILL_ALL
+from support.pipelines import run
 from support.replication import DEBUG, info, wait_for_replicas
-from support.search_catalog import run
 from support.slot_migration import Gate, move_atomically, move_keys, start_until, wait_for_state  # noqa: F401
 from support.wait import wait_for_info, wait_until
 

@@ -5,8 +5,8 @@ import random
 import struct
 
 import pytest
+from support.pipelines import run_all as run
 
-from support.data_types import run
 
 
 def has_one_typo(text, prefix):

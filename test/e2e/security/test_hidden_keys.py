@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from support.data_types import run
+from support.pipelines import run_all as run
 from support.replication import DEBUG, start_replica
 from support.resp import Error
 from support.server import program_under_test

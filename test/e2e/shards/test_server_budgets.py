@@ -1,5 +1,6 @@
 """Budgets belong to the server: their sum does not grow with the shards, and one hash tag can use a whole one."""
 
+import functools
 from collections import Counter
 from pathlib import Path
 
@@ -8,8 +9,9 @@ import pytest
 from support import stall
 from support.failpoints import failpoint_program, hits
 from support.memory import counts_coverage
+from support.pipelines import run_all
 from support.placement import client_on, keys_of
-from support.resp import Error, encode, info_dict
+from support.resp import encode, info_dict
 from support.wait import wait_until
 
 MB = 1 << 20
@@ -19,9 +21,7 @@ def number(client, field):
     return int(info_dict(client("INFO", "everything"))[field])
 
 
-def run(client, commands):
-    for at in range(0, len(commands), 200):
-        assert not [reply for reply in client.pipeline(*commands[at:at + 200]) if isinstance(reply, Error)]
+run = functools.partial(run_all, depth=200)
 
 
 def load_scripts(client, count):

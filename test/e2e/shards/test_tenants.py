@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.data_types import run
+from support.pipelines import run_all as run
 from support.replication import DEBUG, info
 from support.wait import wait_for_info, wait_until
 

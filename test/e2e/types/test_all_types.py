@@ -4,7 +4,8 @@ import pytest
 
 from support.cluster import create_cluster
 from support.counts import rollback_count
-from support.data_types import change, filled_samples, run, type_names
+from support.data_types import change, filled_samples, type_names
+from support.pipelines import run_all as run
 from support.replication import DEBUG, info, start_replica, wait_for_replicas
 from support.server import tool
 from support.wait import wait_for_info, wait_until

@@ -4,7 +4,8 @@ import shutil
 
 import pytest
 
-from support.data_types import MODULES, change, filled_samples, run, types_of_module
+from support.data_types import MODULES, change, filled_samples, types_of_module
+from support.pipelines import run_all as run
 from support.replication import DEBUG, info, wait_for_replicas
 from support.wait import wait_for_info
 

@@ -1,11 +1,13 @@
 """Small hashes with the same field names store them once per shard. Only their memory differs from Redis 8.8."""
 
+import functools
 import random
 
 import pytest
 
+from support.pipelines import run_all
 from support.replication import DEBUG, wait_for_replicas
-from support.resp import Error, info_dict
+from support.resp import info_dict
 from support.wait import wait_for_info, wait_until
 
 NAMES = [f"a-long-field-name-{i}" for i in range(6)]
@@ -14,12 +16,7 @@ KEYS = [f"h:{i}" for i in range(400)]
 SHARED_BYTES_MAX = 80  # MEMORY USAGE; the names alone take 114
 
 
-def run(client, commands):
-    commands, replies = list(commands), []
-    for at in range(0, len(commands), 200):
-        replies += client.pipeline(*commands[at:at + 200])
-    assert not [reply for reply in replies if isinstance(reply, Error)]
-    return replies
+run = functools.partial(run_all, depth=200)
 
 
 def assert_shared(client):

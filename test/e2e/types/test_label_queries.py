@@ -3,18 +3,13 @@
 import pytest
 
 from support.cluster import create_cluster
+from support.pipelines import run_all as run
 from support.resp import Error, info_dict
 from support.wait import wait_until
 
 SHARDS = [1, 4]
 QUERIES = ["TS.QUERYINDEX kind=a", "TS.MGET WITHLABELS FILTER kind=a", "TS.MRANGE - + FILTER kind=a",
            "TS.MREVRANGE - + AGGREGATION sum 1 EMPTY FILTER kind=a GROUPBY kind REDUCE count"]
-
-
-def run(client, commands):
-    replies = client.pipeline(*commands)
-    assert not [reply for reply in replies if isinstance(reply, Error)]
-    return replies
 
 
 def load(client, series, samples):

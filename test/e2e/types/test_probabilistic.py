@@ -7,8 +7,8 @@ from contextlib import closing
 
 import pytest
 
-from support.data_types import run
 from support.fake_primary import FakePrimary
+from support.pipelines import run_all as run
 from support.replication import DEBUG, info, start_replica, wait_for_replicas
 from support.resp import Error
 from support.wait import wait_for_info

@@ -9,7 +9,7 @@ import pytest
 
 from support.cluster import create_cluster
 from support.counts import counting
-from support.data_types import run
+from support.pipelines import run_all as run
 from support.placement import keys_of
 from support.replication import DEBUG, RawReplica, info, start_replica, wait_for_replicas
 from support.resp import Error, encode, info_dict

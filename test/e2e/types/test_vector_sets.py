@@ -7,8 +7,8 @@ import struct
 import pytest
 
 from support.cluster import create_cluster
-from support.data_types import run
 from support.failpoints import failpoint_program
+from support.pipelines import run_all as run
 from support.replication import DEBUG, RawReplica, start_replica, wait_for_replicas
 from support.resp import Error, encode, info_dict
 from support.wait import wait_for_info, wait_until
