@@ -84,7 +84,8 @@ static bool is_in_shard(const struct acceptor *w, uint64_t id) {
     return id == w->kept.record.id;
 }
 
-/* True if the member is away, and another one has its address, or the cluster has no node that it could be. */
+/* True if the member is away, and another one has its address, or the cluster has no node that it could be. The latter
+ * is known only once all remaining nodes of the shard are connected. */
 static bool is_replaced(const struct acceptor *w, unsigned index) {
     const struct acceptor_record *r = acceptor_view(w);
     unsigned present = 0;

@@ -1,7 +1,9 @@
 /* repl_compressed.c: buffers a compressed stream, which may expand thousands of times, and decodes it on demand.
  *
  * A frame has its checksum at its end, so damaged commands may have been applied by the time the damage shows. That
- * counts as a failed command, and a full sync follows. */
+ * counts as a failed command, and a full sync follows.
+ *
+ * The decoder takes a few MiB beside maxmemory, and up to 128 MiB at zstd's highest level. */
 #include "cluster/replication/repl_compressed.h"
 
 #include "core/base/budget.h"

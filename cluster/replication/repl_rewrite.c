@@ -12,7 +12,10 @@
  *
  * The shards log the form for the oldest replica that is attached or could resume. Each record carries the level
  * that it needs, so an older replica that attaches later costs a full sync, and never a skipped command. One that
- * lacks a frequent command is out of date most of the time. */
+ * lacks a frequent command is out of date most of the time.
+ *
+ * BITOP DIFF, DIFF1, ANDOR and ONE need Redis 8.2. AGGREGATE COUNT needs 8.8, and so does SORT with BY or GET in
+ * cluster mode. BYPOLYGON needs Basalt. A Redis or Valkey replica behind a Basalt replica counts as 7.0 for this. */
 #include "cluster/replication/repl_rewrite.h"
 
 #include "cluster/replication/repl_names.h"

@@ -1,7 +1,10 @@
 /* forecast.c: adds the sentinels' own votes to the elector's forecast, and sends that to the data nodes.
  *
  * The forecast does not affect readiness, because clients can use a node that could not be replaced. Without
- * min-replicas-to-ack, CKQUORUM ignores it, because start-up scripts wait for its OK before there are replicas. */
+ * min-replicas-to-ack, CKQUORUM ignores it, because start-up scripts wait for its OK before there are replicas.
+ *
+ * The data nodes get it every 2 seconds, so a replica that has stopped shows within that time. A lost sentinel shows
+ * only after down-after-milliseconds. */
 #include "cluster/sentinel/forecast.h"
 
 #include "cluster/sentinel/address.h"

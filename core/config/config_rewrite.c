@@ -332,6 +332,8 @@ void config_rewrite(const struct config *cfg, struct config_scope scope, struct 
 
 /* ---- noticing edits */
 
+/* requirepass, aclfile and all user and role lines count as one directive. So do maxmemory, db-maxmemory and
+ * databases. */
 unsigned config_digest_index(unsigned id) {
     if (id == CONFIG_aclfile)
         return CONFIG_requirepass;

@@ -1,7 +1,8 @@
 /* engine.c: the databases and clock of one shard.
  *
- * A keyspace is allocated on its first write and freed soon after its last key, so unused databases cost no memory on
- * any shard. FLUSHDB only detaches the keyspace; its entries are freed incrementally by the event loop. */
+ * A keyspace is allocated on its first write and freed soon after its last key, so unused databases cost only a
+ * pointer of 8 bytes on each shard. FLUSHDB only detaches the keyspace; its entries are freed incrementally by the
+ * event loop. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"

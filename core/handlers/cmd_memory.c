@@ -25,7 +25,11 @@
  * to several paths. Its error is the usual one, which says "used memory > 'maxmemory'" even on an empty server.
  * Commands on different shards share the amount, so any of them can be the one that is refused. If keys can be
  * evicted, they may together add up to maxmemory before eviction has caught up. A request that stops all shards
- * claims nothing in advance, so it can take the same free memory as another command. */
+ * claims nothing in advance, so it can take the same free memory as another command.
+ *
+ * A key's first TTL takes 8 to 10 bytes, or more if the key then needs the next size of allocation. That weighs most on
+ * tiny values, so TTLs that are meant to make room under noeviction should go to large keys first. Their own overdraft
+ * counts from the moment at which the server became full, or maxmemory last changed. */
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"

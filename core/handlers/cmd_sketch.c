@@ -11,6 +11,7 @@
  *   - A write that fails does not abort WATCH, and replacing a value of another module type publishes type_changed.
  *   - CF.COMPACT is a write, and it, CF.DEBUG and BF.DEBUG have an arity. A key is never taken for an option.
  *   - LOADCHUNK refuses a header that no filter has, and an iterator is an exact offset. Every chunk is replicated.
+ *   - A size that cannot be allocated gets the error of its limit, or OOM, and not "Insufficient memory".
  *   - The size in the INFO commands is the one that Redis would report; MEMORY USAGE has the memory used.
  *   - A cf-initial-size below two buckets is accepted, and CONFIG GET prints bf-error-rate in its shortest form. */
 #include "core/handlers/cmd_sketch.h"

@@ -10,7 +10,10 @@
  * all other parts, so they are referred to by number.
  *
  * The parser accepts both grammars at once. It notes each construct that only one of them has, and fails if a path uses
- * both kinds. */
+ * both kinds.
+ *
+ * RedisJSON lacks these parts of the RFC: `!`, functions, slices whose step is not positive, unions other than of only
+ * names or only indexes, names beyond ASCII after a dot, exponents, most escapes, and blanks other than spaces. */
 #include "core/base/num.h"
 #include "core/ds/regex.h"
 #include "core/json/json_path_internal.h"

@@ -6,7 +6,9 @@
  *
  * Preloading takes a second execution of the program, which does not work if that is set-user-ID or has file
  * capabilities. Under a limit below 256 MiB for each shard, plus 256 MiB, the shards also share one allocator. There
- * is then no active defragmentation, and the allocator_* fields of INFO are 0. */
+ * is then no active defragmentation, and the allocator_* fields of INFO are 0.
+ *
+ * The C library's malloc and smaller stacks are used under a limit below 16 GiB. */
 #include "core/os/address_space.h"
 
 #include "core/base/buf.h"

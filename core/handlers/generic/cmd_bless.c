@@ -8,7 +8,10 @@
  * user may run BLESS SET there. A DUMP payload has no mark, so MIGRATE sets it after the key has arrived. If the
  * target lacks or forbids BLESS, the key moves without it. If a full target evicts the key first, or answers with
  * OOM or MISCONF, MIGRATE fails and the source keeps the key. An atomic slot migration keeps the mark, and evicts no
- * key that it moves. */
+ * key that it moves.
+ *
+ * SET and CLEAR are in the ACL category @dangerous. Unlike in Redis, GET and SCAN have the flag readonly, and so the
+ * category @read. */
 #include "core/handlers/cmd.h"
 
 static void change_mark(struct exec *x, bool is_blessed) {

@@ -5,7 +5,9 @@
  *
  * OBO moves the elements one by one, like repeated LMOVEs; BULK preserves their order. The two differ only when
  * popping from and pushing to the same side: OBO then reverses the elements or, within one list, moves the same
- * element repeatedly. The reply lists the elements in destination order. */
+ * element repeatedly. The reply lists the elements in destination order.
+ *
+ * Replicas and the AOF get a push and a pop, which every version knows. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/list/cmd_list.h"

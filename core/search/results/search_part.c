@@ -18,7 +18,9 @@
  *
  *   I1  A row's mark is 1 + its position in `pending`, or else 0. No row is pending between steps, because its
  *       document may change then.
- *   I2  No hit is added while the styler has rows, because it could displace one of them. */
+ *   I2  No hit is added while the styler has rows, because it could displace one of them.
+ *
+ * Every shard parses the command, and each of those copies counts as memory of the query. */
 #include "core/search/results/search_part.h"
 
 #include "core/base/dynarray.h"

@@ -21,6 +21,7 @@
  *   - Several paths of GET, and members under FORMAT EXPAND, keep their order. FORMAT BSON and DEBUG DEFRAG_INFO are
  *     errors, and DEBUG MEMORY counts Basalt's own form.
  *   - A write that fails or changes nothing does not abort WATCH. Each key is checked for reading or for writing.
+ *   - In cluster mode, MGET and DEBUG MEMORY redirect to a key's node, instead of treating that key as missing.
  *
  *   I1  A write checks everything that can fail before its first change, so an error leaves the document unchanged.
  *   I2  A replayed command has no limit on steps. It has passed the limits of the server that first ran it.

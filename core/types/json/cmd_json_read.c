@@ -166,7 +166,7 @@ static void reply_index(const struct reading *how, struct json_call *call, const
     resp_int(call->x->out, found);
 }
 
-/* JSON.ARRINDEX key path value [start [stop]] */
+/* JSON.ARRINDEX key path value [start [stop]]. No integer equals a double here, so 1 does not find 1.0. */
 void cmd_json_arrindex(struct exec *x) {
     struct json_build wanted;
     struct reading how = {.reply = reply_index,

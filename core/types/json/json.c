@@ -1,4 +1,5 @@
-/* json.c: the value_ops of JSON documents. The encoding is 1 for a large document. RedisJSON has no digest. */
+/* json.c: the value_ops of JSON documents. The encoding is 1 for a large document. RedisJSON has no digest, so
+ * DEBUG DIGEST covers the key and the type of a document, but not its contents. */
 #include "core/types/json/json.h"
 
 static struct json_doc doc_of(const void *object, uint8_t encoding) {

@@ -12,7 +12,10 @@
  *   I3  a sync is freed when it is no longer primary->sync and no session refers to it.
  *
  * The scan waits for the replicas, but writes do not. Two diskless replicas never share a streamed snapshot, because
- * each could be in the middle of a block that the other holds up. Nor do replicas with and without shard streams. */
+ * each could be in the middle of a block that the other holds up. Nor do replicas with and without shard streams.
+ *
+ * A stream for a tool has RDB version 14, which Basalt and Redis 8.8 load. While the data is too new for a replica, a
+ * snapshot is tried for it at most every five seconds. */
 #include "shards/replication/primary/repl_sync.h"
 
 #include "cluster/replication/repl_types.h"

@@ -17,7 +17,9 @@
  * sync. A link that lasts that long resets it, and so does REPLICAOF. A lost connection is retried within a second,
  * because it usually resumes without a snapshot. A replica announces the newest version of Valkey, which would
  * otherwise end a sync at the first newer value and say why only in its own log. It does not announce `capa
- * inband-repl`. */
+ * inband-repl`.
+ *
+ * A replica that is held up reads about 4 MiB ahead on the standard stream, and 8 MiB on shard streams. */
 #include "shards/replication/replica/replica_link.h"
 
 #include "cluster/replication/repl_cut.h"

@@ -22,7 +22,10 @@
  *
  * A background save is canceled before the old data is freed, because it would keep the old keys in memory. From then
  * on, neither a lost link nor a new role cancels the load. The file gets the replication ID and offset as AUX
- * fields. */
+ * fields.
+ *
+ * on-empty-db loads from the socket if the replica has no keys, and otherwise from a file. With swapdb, clients are
+ * served the old data meanwhile only if the replication ID is unchanged, and otherwise get LOADING. */
 #include "shards/replication/replica/replica_load.h"
 
 #include "core/base/heap.h"

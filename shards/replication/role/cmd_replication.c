@@ -4,7 +4,10 @@
  * loading replica serves its old data, and cancels the load.
  *
  * A primary cannot tell a real replica from another holder of its password. As in Redis, that user can also detach a
- * replica with PSYNC FAILOVER. */
+ * replica with PSYNC FAILOVER. It can pause writes in the name of a member that is away, and depose a primary that has
+ * too few replicas or has just started empty (I8 of acceptor.c).
+ *
+ * repl-disable-tcp-nodelay is read when a replica attaches, so a change does not affect the existing links. */
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -6,7 +6,9 @@
  * A key's figure can therefore be too low by up to 0.2 % of its shard's total. Its CPU time is the time that its
  * commands took, which includes preemption.
  *
- *   I1  Shards apply changes in version order, although shard 0 applies a change before older ones reach it. */
+ *   I1  Shards apply changes in version order, although shard 0 applies a change before older ones reach it.
+ *
+ * The time and bytes of a script go to its declared keys. */
 #include "shards/request/stats/hotkeys.h"
 
 #include "core/base/mem.h"

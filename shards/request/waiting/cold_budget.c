@@ -41,7 +41,11 @@
  *
  * A request that has begun does not wait. Its fetches stop at a ceiling, and it reads the rest when it gets there,
  * without a charge. It then parks more than the budget, so no other large request is admitted beside it. A stub on
- * flash does not tell the size of a compressed record, so a fetch that finds its values much larger asks again. */
+ * flash does not tell the size of a compressed record, so a fetch that finds its values much larger asks again.
+ *
+ * So a client that reads slowly delays only the large reads of others, and only for the half second after which it
+ * counts as slow. Clients that do not read at all hold up the commands behind them for about 3 seconds, however many
+ * they are. A replica meanwhile applies its primary's writes to other keys. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"

@@ -13,7 +13,10 @@
  *   I3  A region may stay in use after a collection, because a key was lent or a record is damaged. The time until it
  *       is chosen again doubles with each collection.
  *   I4  One free region is enough for a collection, however many holders it has. After a warm start with more shards,
- *       there may be fewer free regions than holders. Each holder then leaves its region of survivors to the next. */
+ *       there may be fewer free regions than holders. Each holder then leaves its region of survivors to the next.
+ *
+ * A cache evicts in this way only while its file is over two thirds full. The records of keys that may not be evicted
+ * are always copied, so a fuller file then means more copying. */
 #include "shards/storage/flash/tier_collect.h"
 
 #include "core/base/keyhash.h"

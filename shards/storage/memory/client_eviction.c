@@ -13,7 +13,10 @@
  *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it exact
  *       before an eviction.
  *
- * The clients of other shards are closed by a message, and so slightly later than in Redis. */
+ * The clients of other shards are closed by a message, and so slightly later than in Redis.
+ *
+ * A reply shares the strings of 16 KiB or more, unless they are compressed or on flash. So an EXEC with 600 GETs of 1
+ * MiB takes almost no memory in the first case, and 600 MiB in the second. Only this limit bounds that. */
 #include "shards/storage/memory/client_eviction.h"
 
 #include "core/base/mem.h"

@@ -79,7 +79,7 @@ void output_limit_check(struct conn *conn) {
 }
 
 /* maxmemory-clients in bytes, or SIZE_MAX if it does not apply to the connection. A limit that nobody has set leaves
- * room for the largest reply with cold values. */
+ * room for the largest reply with cold values, so it closes a client only at one above both maxmemory and 128 MiB. */
 static size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn) {
     size_t bytes = shard->client_eviction->limit_bytes;
     if (UNLIKELY(shard->client_eviction->is_implied) && cold_budget_paces(shard, conn))

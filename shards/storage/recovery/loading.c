@@ -149,7 +149,7 @@ static void offer_values(struct shard *shard, int db) {
 }
 
 /* Only a few kinds of values can be sampled at a time. So all shards go through one database together, and repeat that
- * for as long as it gives new dictionaries. */
+ * for as long as it gives new dictionaries. A start waits for this, and takes longer with many databases or kinds. */
 void loading_train_dictionaries(struct shard *shard) {
     struct loading *loading = shard->server->loading;
     const atomic_uint *version = &shard->server->dictionaries->version;

@@ -1,4 +1,6 @@
-"""The dashboard and the alert rules of cmake/package, with Prometheus, promtool and redis_exporter."""
+"""The dashboard and the alert rules of cmake/package, with Prometheus, promtool and redis_exporter.
+
+Every query of the dashboard is run, but nothing checks how Grafana draws its panels."""
 
 import contextlib
 import json

@@ -1,6 +1,9 @@
 """The Helm chart and the Dockerfile's image on a real Kubernetes (support/kubernetes.py), under the Pod Security level `restricted`.
 
 This takes minutes, so pytest runs it only if the file is named, as by `cmake/test.sh long kubernetes`. The tests of a class share a release.
+
+The cluster has one node. So this does not cover several nodes, storage drivers, the enforcement of resource limits,
+the Service's cluster address or the Prometheus operator.
 """
 
 import base64
