@@ -1,4 +1,7 @@
-/* txn_publishing.c: on its owner, the request takes its key locks and keeps them until the subscribers are locked. */
+/* txn_publishing.c: on its owner, the request takes its key locks and keeps them until the subscribers are locked.
+ *
+ * The messages that a script publishes are copied for each shard with subscribers. With more shards than CPUs, these
+ * copies can pile up until the shards get to run. */
 #include "shards/execute/txn/txn_publishing.h"
 
 #include "shards/execute/txn/lock_wait.h"
