@@ -41,6 +41,9 @@
  * whose digest has changed, or if the tail table marks the last link frame as *stale*. It does so for an incomplete
  * copy, for missing durable writes, after --cut-aof, and after --fix-aof unless the segments are complete.
  *
+ * A stream's records frames are in the segment with its index modulo the shard count. With unapplied writes, the
+ * server continues from ID and OFFSET, but takes a new ID if anything was applied after the last link frame.
+ *
  * Each host may have left records in its socket, so with flag 4 the records count only up to the last prefix that they
  * all reach (repl_cut.h).
  *

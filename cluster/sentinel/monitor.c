@@ -7,7 +7,9 @@
  * min-replicas-to-ack, down-after-milliseconds limits it too. A primary that reports being a replica, as when all data
  * nodes have lost their `dir`, is down after down-after-milliseconds and two periods of INFO, which are 20 seconds.
  *
- * A PING that gets BUSY counts as unanswered. SCRIPT KILL is sent only once the node is considered down. */
+ * A PING that gets BUSY counts as unanswered. SCRIPT KILL is sent only once the node is considered down.
+ *
+ * With resolve-hostnames, a node's name is looked up again before each new connection. */
 #include "cluster/sentinel/monitor.h"
 
 #include "cluster/sentinel/address.h"

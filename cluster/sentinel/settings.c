@@ -1,4 +1,7 @@
-/* settings.c: one row per option. Names and defaults are those of Redis 8.8. */
+/* settings.c: one row per option. Names and defaults are those of Redis 8.8.
+ *
+ * failover-timeout is the time allowed for each phase of a failover, and parallel-syncs the number of replicas that
+ * resynchronize at the same time. */
 #include "cluster/sentinel/settings.h"
 
 #include "cluster/sentinel/parse.h"

@@ -14,7 +14,10 @@
  * common epoch marker.
  *
  * I1 also fails in a copy of the live files. The frame numbers cannot tell a copy from a power loss, so each entry also
- * records the identity of the table's file, which a power loss preserves and a copy does not. */
+ * records the identity of the table's file, which a power loss preserves and a copy does not.
+ *
+ * Writes to the segments never sync the table. It is synced only by a start or a repair, when a segment is opened,
+ * and when the progress of the commit journal is recorded. */
 #include "persist/aof/tail_table.h"
 
 #include "core/base/mem.h"

@@ -1,7 +1,9 @@
 /* rdb_compressed.c: feeds the decoder from a file.
  *
  * Valkey writes no CRC64 into a compressed file, and relies on the frame's checksum. That follows the last byte of the
- * contents, so the file is verified only by rdb_compressed_end. */
+ * contents, so the file is verified only by rdb_compressed_end.
+ *
+ * The offsets in the loader's messages count decompressed bytes. */
 #include "persist/rdb/rdb_compressed.h"
 
 #include "core/rdb/rdb_decompress.h"

@@ -3,7 +3,9 @@
  *
  * FT.SUGGET ignores case, and FT.SUGADD and FT.SUGDEL do not. A string ends at a NUL. Unlike Redis, Basalt keeps
  * characters above U+FFFF and invalid UTF-8, and saves a suggestion whose score INCR has brought to 0. A sum that is
- * not a number becomes 0. */
+ * not a number becomes 0.
+ *
+ * A score is a float, so it has about seven digits. */
 #include "core/handlers/cmd.h"
 #include "core/types/suggest/suggest_query.h"
 

@@ -10,7 +10,9 @@
  * GROUPBY. While the cluster is down, a query needs cluster-allow-reads-when-down and an owner for every slot.
  *
  * Unlike in Redis, a value in a filter may contain =, TS.QUERYINDEX lists only the selected database, and a query stays
- * correct after a key is overwritten or moved to another database. */
+ * correct after a key is overwritten or moved to another database.
+ *
+ * Inside MULTI or a script, a query stops all shards while it runs, and can be killed like any long command. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/command/command_id.h"

@@ -3,7 +3,10 @@
  * BUCKETTIMESTAMP and EMPTY must come directly after the duration. In reverse, `first` is the newest sample of a
  * bucket, unless there is a GROUPBY. Unlike in Redis, FILTER_BY_TS takes more than 128 times, and variances are never
  * negative. twa takes the nearest numbers that pass the filters as a bucket's neighbours, and with EMPTY reports every
- * bucket, even if ALIGN makes the first one begin before time 0. */
+ * bucket, even if ALIGN makes the first one begin before time 0.
+ *
+ * ALIGN takes a time, or `start` or `end` of the range. BUCKETTIMESTAMP says whether a row shows the `start`, `mid`
+ * or `end` of its bucket. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/base/dynarray.h"

@@ -4,7 +4,10 @@
  *
  * While MIGRATE has moved only one key of a rule, a write that needs both gets TRYAGAIN, and so do TS.INFO and reads
  * with LATEST. Outside cluster mode, MIGRATE leaves rules out. On a replica, TS.INFO and reads with LATEST are never
- * pipelined, and a MULTI with them stops all shards. */
+ * pipelined, and a MULTI with them stops all shards.
+ *
+ * If the keys of a rule are on different shards, writes, TS.INFO and reads with LATEST are not pipelined on a
+ * primary either, and closing a bucket takes a transaction across both shards. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/handlers/cmd_memory.h"

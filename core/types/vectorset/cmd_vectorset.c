@@ -279,7 +279,7 @@ static void reply_distinct(struct exec *x, const struct vectorset *set, uint32_t
     mem_free(taken);
 }
 
-/* VRANDMEMBER key [count] */
+/* VRANDMEMBER key [count]. A negative count allows repeats. */
 void cmd_vrandmember(struct exec *x) {
     struct vectorset *set = NULL;
     int64_t count = 1;
@@ -338,7 +338,7 @@ static size_t reply_range(struct exec *x, const struct vectorset *set, const str
     return count;
 }
 
-/* VRANGE key start end [count] */
+/* VRANGE key start end [count]. Lists names in the order of their bytes. A bound is -, +, [name or (name. */
 void cmd_vrange(struct exec *x) {
     struct vectorset *set;
     struct bound bounds[2];

@@ -9,6 +9,9 @@
  * cancels it, except with NOTHREAD. It is exact if the set has at most EF elements. With BIN, a score is the share of
  * components with equal signs. EPSILON e keeps the scores of at least 1 - e.
  *
+ * A filtered search gives up when it would follow the edges of its FILTER-EF-th element. An element without an
+ * attribute never matches a filter. With REDUCE, a query may have the original dimension or the reduced one.
+ *
  * Versions come from a counter, because a retried script would draw the same random numbers again. */
 #include "core/base/min_max.h"
 #include "core/types/vectorset/cmd_vectorset.h"

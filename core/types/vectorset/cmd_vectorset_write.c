@@ -196,7 +196,8 @@ static void add(struct exec *x, const struct add_args *args) {
 }
 
 /* VADD key [REDUCE dim] (FP32 blob | VALUES count value...) element [CAS] [NOQUANT | BIN | Q8] [EF breadth]
- *      [SETATTR attribute] [M degree] */
+ *      [SETATTR attribute] [M degree]
+ * Replies whether the element is new. */
 void cmd_vadd(struct exec *x) {
     struct add_args args = {.kind = VECTOR_INT8, .degree = DEGREE_DEFAULT, .breadth = BUILD_BREADTH_DEFAULT};
     if (cmd_vectorset_parse_input(x, true, &args.input) && parse_options(x, &args))
@@ -220,7 +221,7 @@ static struct vectorset_element *open_element_to_write(struct exec *x, struct ke
     return element;
 }
 
-/* VREM key element */
+/* VREM key element. The key is deleted with its last element. */
 void cmd_vrem(struct exec *x) {
     struct key_view kv;
     struct vectorset *set;

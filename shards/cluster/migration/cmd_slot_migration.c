@@ -1,4 +1,7 @@
-/* cmd_slot_migration.c: CLUSTER MIGRATION for operators, and CLUSTER SYNCSLOTS from other nodes. On shard 0. */
+/* cmd_slot_migration.c: CLUSTER MIGRATION for operators, and CLUSTER SYNCSLOTS from other nodes. On shard 0.
+ *
+ * Valkey's CLUSTER MIGRATESLOTS is refused, but a replica can follow a Valkey primary that uses it. Such a replica
+ * also keeps the open slots of a move key by key through a failover, because Valkey sends it each SETSLOT. */
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"

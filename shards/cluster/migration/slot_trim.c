@@ -1,5 +1,8 @@
 /* slot_trim.c: passes the hidden slots (core/exec/hidden_slots.h) to all shards, and trims in the background.
  *
+ * A source trims the slots that it has given away. Replicas other than Basalt get a DEL for each key, and so notify
+ * their subscribers of it.
+ *
  *   I1  A background trim never covers a slot that the shard's view lets commands use. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"

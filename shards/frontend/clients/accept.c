@@ -17,7 +17,7 @@
  * connections. The test uses the peer's address alone, so that it precedes TLS and AUTH.
  *
  * The nodes of a cluster call each other on the client port. So in a cluster, a connection beyond maxclients is opened
- * too, and is refused unless it begins by logging in as a node.
+ * too, and is refused unless it begins by logging in as a node. A TLS client then gets the error after its handshake.
  *
  *   I1  server->conn_count counts every socket from accept_admit until its connection is freed, including sockets that
  *       are on their way to a shard. maxclients limits this count, apart from loads->reserve_conns.

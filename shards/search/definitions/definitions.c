@@ -20,7 +20,10 @@
  *   - While a Redis or Valkey primary has slots, changes and FT.INFO are refused. CLUSTER MIGRATION copies definitions
  *     from and to Redis, but may miss changes on Redis between the first import and the last.
  *
- * A key that is written during a drop that deletes keys on several nodes may stay. */
+ * A key that is written during a drop that deletes keys on several nodes may stay.
+ *
+ * A node asks the primaries before it says that an index is missing. A change outlasts the planned stop of a
+ * primary, but may get UNCONFIRMED if that node was about to apply it. */
 #include "shards/search/definitions/definitions.h"
 
 #include "core/base/mem.h"

@@ -6,7 +6,10 @@
  * frees the user's expired cursors, which the server also does by itself.
  *
  * Every shard parses a query, and all those copies count as its memory. A long query is cancelled even if its client
- * closes only its sending side. */
+ * closes only its sending side.
+ *
+ * Queries also run while memory is above maxmemory, whatever search-on-oom says. INFO lacks Redis's counts of
+ * queries, warnings, fields and worker threads. */
 #include "core/config/sections/search.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog.h"
