@@ -276,7 +276,7 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 2 6 8 9 12 13 15 16 17 18 35 49 51 55 60 61 64 77) # these take seconds to find
-    foreach(bug RANGE 1 79)
+    foreach(bug RANGE 1 82)
         set(program shards_sim)
         if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66 OR bug EQUAL 71 OR bug EQUAL 72
            OR bug EQUAL 75 OR bug EQUAL 76 OR bug EQUAL 79)

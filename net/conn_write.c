@@ -200,7 +200,8 @@ void conn_push_after(struct conn *conn, uint64_t position, struct buf_span messa
 void conn_push_held(struct conn *conn) {
     struct buf *held = conn->order.held;
     conn->order.held = NULL;
-    conn_push_after(conn, conn->order.next - 1, buf_span_all(held));
+    if (held->len != 0) /* reply_order_hold leaves it empty */
+        conn_push_after(conn, conn->order.next - 1, buf_span_all(held));
     buf_deinit(held);
     mem_free(held);
 }

@@ -6,6 +6,7 @@
  *   I4  small_len says where an entry's data is; large->text is otherwise empty.
  *   I5  An unfilled entry may contain pushes that precede its reply, unless it is the head.
  *   I6  At most one entry follows the last command's; it contains all later pushes of other clients.
+ *   I7  An entry that is not open has no pending_commits, except those that reply_order_hold has given to the next.
  *
  * A reply for the head entry goes straight to the output; only out-of-order and held replies are copied twice. */
 #include "net/reply_order.h"
@@ -13,7 +14,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 
-enum { REPLY_ORDER_FIRST_CAP = 16, REPLY_ORDER_KEEP_BYTES = 1024 };
+enum { REPLY_ORDER_FIRST_CAP = 16, REPLY_ORDER_KEEP_BYTES = 1024, REPLY_ORDER_HOLDS_MAX = INT16_MAX };
 
 void reply_order_init(struct reply_order *ro) {
     *ro = (struct reply_order){0};
@@ -33,6 +34,8 @@ void reply_order_deinit(struct reply_order *ro) {
 
 void reply_order_trim(struct reply_order *ro) {
     must(reply_order_is_idle(ro));
+    if (ro->cap != 0 && ro->ring[ro->next & (ro->cap - 1)].pending_commits != 0) /* I7: it is still needed */
+        return;
     uint64_t next = ro->next;
     reply_order_deinit(ro);
     ro->head = ro->next = next;
@@ -109,7 +112,7 @@ bool reply_order_release(struct reply_order *ro, struct buf *out) {
     bool grew = false;
     while (ro->head != ro->next) {
         struct reply_entry *entry = reply_order_entry(ro, ro->head);
-        if (entry->pending_commits != 0 || (!entry->is_filled && entry->small_len == 0))
+        if (entry->is_filled ? entry->pending_commits != 0 : entry->small_len == 0)
             break;
         size_t len = reply_entry_move(entry, out);
         if (UNLIKELY(entry->has_after) && entry->is_filled)
@@ -128,10 +131,10 @@ bool reply_order_fill(struct reply_order *ro, uint64_t position, struct buf_span
     struct reply_entry *entry = reply_order_entry(ro, position);
     must(!entry->is_filled);
     entry->is_filled = true;
-    entry->pending_commits = (uint16_t)commits;
+    entry->pending_commits += (uint16_t)commits;
     if (entry->is_muted)
         reply = buf_span_plain(BYTES_NONE);
-    if (position == ro->head && commits == 0) {
+    if (position == ro->head && entry->pending_commits == 0) {
         buf_put_span(out, reply);
         ro->head += !entry->has_after; /* with pushes after the reply, reply_order_release advances `head` */
         bool grew = reply_order_release(ro, out);
@@ -142,15 +145,31 @@ bool reply_order_fill(struct reply_order *ro, uint64_t position, struct buf_span
     return false;
 }
 
+bool reply_order_hold(struct reply_order *ro, uint64_t position) {
+    if (position < ro->head || position >= ro->next + ro->is_holding)
+        return false;
+    if (position == ro->next && ro->next - ro->head == ro->cap)
+        reply_order_grow(ro);
+    if (position == ro->next && ro->held == NULL)
+        ro->held = mem_zalloc(sizeof *ro->held);
+    struct reply_entry *entry = &ro->ring[position & (ro->cap - 1)];
+    if (entry->pending_commits >= REPLY_ORDER_HOLDS_MAX)
+        return false;
+    entry->pending_commits++;
+    return true;
+}
+
 void reply_order_commit(struct reply_order *ro, uint64_t position) {
-    struct reply_entry *entry = reply_order_entry(ro, position);
+    dcheck(position >= ro->head && position <= ro->next); /* I7: it may not be open yet */
+    struct reply_entry *entry = &ro->ring[position & (ro->cap - 1)];
     must(entry->pending_commits > 0);
     entry->pending_commits--;
 }
 
 bool reply_order_extend(struct reply_order *ro, uint64_t position, struct bytes reply) {
     struct reply_entry *entry = reply_order_entry(ro, position);
-    if (position + 1 != ro->next || entry->pending_commits != 1 || entry->is_muted || entry->has_after)
+    if (position + 1 != ro->next || ro->held != NULL || entry->pending_commits != 1 || entry->is_muted ||
+        entry->has_after)
         return false;
     if (entry->small_len == REPLY_ENTRY_IN_LARGE)
         buf_put_bytes(&entry->large->text, reply);

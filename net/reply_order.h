@@ -5,16 +5,16 @@
  * (reply_order_is_idle).
  *
  * A filled entry can be *held* until its effects are committed: reply_order_fill takes the number of pending commits,
- * and reply_order_commit reports each. Here nothing can leave until position 7 is filled, and position 9 must then
- * still wait for its commit:
+ * and reply_order_commit reports each. reply_order_hold adds one. Here nothing can leave until position 7 is filled,
+ * and position 9 must then still wait for its commit:
  *
  *   position    7 (head)    8           9               10 (next)
  *   command     GET a       GET b       SET c 1
  *   entry       empty       filled      filled, held
  *
- * Pushes (Pub/Sub messages, invalidations) follow all outstanding replies, except that of a blocked command. A push
- * that the connection's own command has caused directly follows that command's reply, as in Redis. It does not if it
- * would then overtake another client's Pub/Sub message, or an earlier push of its own connection that had to wait.
+ * Pushes (Pub/Sub messages, some invalidations) follow all outstanding replies, except that of a blocked command. A
+ * push that the connection's own command has caused directly follows that command's reply, as in Redis. It does not if
+ * it would then overtake another client's Pub/Sub message, or an earlier push of its own connection that had to wait.
  *
  * The connection owns the struct. The ring grows in powers of two and is bounded by the limit on commands in flight.
  * All data is RESP-encoded. */
@@ -32,7 +32,7 @@ struct reply_overflow {
 
 /* One reply position. It fits into a cache line. */
 struct reply_entry {
-    uint16_t pending_commits; /* commits that the reply waits for; at most one per shard */
+    uint16_t pending_commits; /* commits and other holds that the reply waits for */
     bool is_filled;
     bool is_muted;     /* CLIENT REPLY OFF or SKIP: drop the reply */
     bool has_after;    /* large->after is not empty */
@@ -85,7 +85,6 @@ static inline uint64_t reply_order_open(struct reply_order *ro, bool is_muted) {
     uint64_t position = ro->next++;
     struct reply_entry *entry = &ro->ring[position & (ro->cap - 1)];
     dcheck(entry->small_len == 0);
-    entry->pending_commits = 0;
     entry->is_filled = false;
     entry->is_muted = is_muted;
     entry->has_after = false;
@@ -108,13 +107,18 @@ static inline void reply_order_fill_batched(struct reply_order *ro, uint64_t pos
     if (head->is_filled || head->small_len != 0)
         reply_order_release(ro, out);
     const struct reply_entry *entry = &ro->ring[position & (ro->cap - 1)];
-    if (position != ro->head || entry->is_muted || entry->has_after) {
+    if (position != ro->head || entry->pending_commits != 0 || entry->is_muted || entry->has_after) {
         reply_order_fill(ro, position, buf_span_plain(reply), 0, out);
         return;
     }
     buf_put_bytes(out, reply);
     ro->head++;
 }
+
+/* Holds the reply in `position` for one more call of reply_order_commit. It may be that of the command that is writing
+ * its reply (is_holding). `held` is then set, which tells the caller of that command to open the position. Returns
+ * false, and does nothing, if the reply has left or has tens of thousands of holds. */
+bool reply_order_hold(struct reply_order *ro, uint64_t position) ATTR_MUST_USE;
 
 /* Reports one commit for `position`. Call reply_order_release after the last of a series. */
 void reply_order_commit(struct reply_order *ro, uint64_t position);

@@ -65,14 +65,19 @@ uint64_t *effect_dirty_counter(const struct key_view *kv) {
     return kv->lent ? &kv->x->lent->effects[kv->lent->owner].dirty : &key_engine(kv)->stats.dirty;
 }
 
+/* The argument `is_implicit` of engine_ops.on_changed. */
+static inline bool is_implicit_change(const struct exec *x) {
+    return x->is_implicit || x->is_in_script;
+}
+
 static inline void signal_modified(const struct engine *engine, const struct key_view *kv) {
     if (UNLIKELY(engine->ops.on_changed != NULL) && !kv->is_metadata_only)
-        engine->ops.on_changed(engine->ops.ctx, kv->db, kv->key, kv->hash, kv->x->is_implicit);
+        engine->ops.on_changed(engine->ops.ctx, kv->db, kv->key, kv->hash, is_implicit_change(kv->x));
 }
 
 void effect_signal_modified(struct key_view *kv) {
     if (kv->lent)
-        lent_uses_add_change(&kv->lent->uses, kv->x->is_implicit); /* the owner signals it later */
+        lent_uses_add_change(&kv->lent->uses, is_implicit_change(kv->x)); /* the owner signals it later */
     else
         signal_modified(key_engine(kv), kv);
 }
@@ -107,7 +112,7 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc,
         struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
         owner_effects->dirty++;
         if (!kv->is_metadata_only)
-            lent_uses_add_change(&kv->lent->uses, kv->x->is_implicit);
+            lent_uses_add_change(&kv->lent->uses, is_implicit_change(kv->x));
         if (goes_to_aof(kv->x, kv->x->engine)) {
             effect_select(&owner_effects->text, &owner_effects->db, db);
             effect_write(&owner_effects->text, effect_name(kv->x, argv[0]), argc, argv);

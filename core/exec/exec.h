@@ -163,7 +163,7 @@ struct engine_ops {
     void (*on_event)(void *ctx, const struct key_event *event);
     /* A key of this shard was created, modified or deleted (for WATCH and client tracking). Called at least once per
      * mutation, when its effect is emitted; for a lent key, when it is returned to its owner. `is_implicit` is set
-     * for an expiry or eviction, which the running command has only triggered. May be NULL. */
+     * for an expiry, an eviction or a script's write, which the client has only triggered. May be NULL. */
     void (*on_changed)(void *ctx, int db, struct bytes key, uint64_t hash, bool is_implicit);
     /* A database was flushed or swapped. May be NULL. */
     void (*on_db_replaced)(void *ctx, int db);

@@ -23,7 +23,7 @@ struct lent_uses {
     bool is_changed_first;
     uint16_t cycles; /* saturates at UINT16_MAX */
     bool is_read_last;
-    bool is_implicit; /* the last change was an expiry */
+    bool is_implicit; /* of the last change; see engine_ops.on_changed */
 };
 
 static inline void lent_uses_add_change(struct lent_uses *uses, bool is_implicit) {

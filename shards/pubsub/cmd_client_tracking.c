@@ -9,9 +9,7 @@
  *     protocol. A client that is blocked in XREAD may get that of a flush again after its reply.
  *   - After a write in the same MULTI, HELLO or CLIENT TRACKING may or may not apply to the write's invalidation.
  *   - A BCAST invalidation that the client's own pipeline causes may come between the replies to that pipeline.
- *
- * With REDIRECT, an invalidation need not precede the later replies to its receiver. The notifications and
- * invalidations that a client's own command causes still follow that command's reply. */
+ *   - One that meets an outstanding read of its key both precedes and follows the reply (tracking_send.c). */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
@@ -36,7 +34,7 @@ struct tracking_options {
 
 /* Returns the next PREFIX argument from argv[*at] on and advances *at; NULL at the end. */
 static const struct bytes *next_prefix(int argc, const struct bytes *argv, int *at) {
-    for (int i = *at; i < argc; i++) {
+    for (int i = *at; i + 1 < argc; i++) {
         if (bytes_is_word(argv[i], "redirect")) {
             i++;
         } else if (bytes_is_word(argv[i], "prefix")) {
@@ -245,8 +243,13 @@ static void tracking_collect(struct shard *shard, const void *input, void *resul
     *(bool *)result = target != NULL;
     if (target != NULL)
         shard_conn_of(target)->is_pinned = true; /* the caller remembers the target's shard */
-    if (has_word(r, "bcast"))
-        tracking_begin_broadcast(shard);
+    if (!has_word(r, "bcast"))
+        return;
+    int at = 3;
+    for (const struct bytes *p; (p = next_prefix(r->argc, r->argv, &at)) != NULL;)
+        tracking_begin_broadcast(shard, *p);
+    if (at == 3)
+        tracking_begin_broadcast(shard, BYTES_NONE);
 }
 
 static void tracking_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {

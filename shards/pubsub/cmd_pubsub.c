@@ -236,13 +236,9 @@ static uint64_t count_in_attempt(const struct exec *x, struct bytes channel, str
  *   - Otherwise this is a command of EXEC. It was routed to all shards that had subscribers by then (route_plan.c), and
  *     later subscribers do not get the message. */
 static uint64_t publish_nested(const struct exec *x) {
-    const struct server *server = ((const struct shard *)x->host)->server;
     struct shard_set missed = {{0}};
     uint64_t count = 0;
-    if (shard_stops_all(x->host)) {
-        for (unsigned i = 0; i < server->shard_count; i++)
-            count += pubsub_deliver(server->shards[i], pubsub_kind(x->command), x->argv[1], x->argv[2]);
-    } else if (x->undo != NULL) {
+    if (x->undo != NULL && !shard_stops_all(x->host)) {
         count = count_in_attempt(x, x->argv[1], x->argv[2]);
     } else {
         count = publish_txn_count(x, x->command, x->argv[1], &missed);
@@ -256,7 +252,7 @@ void cmd_publish(struct exec *x) {
         return;
     propagate_message(x);
     uint64_t count = x->is_nested ? publish_nested(x)
-                                  : pubsub_deliver(x->host, pubsub_kind(x->command), x->argv[1], x->argv[2]);
+                                  : pubsub_publish(x->host, pubsub_kind(x->command), x->argv[1], x->argv[2]);
     resp_int(x->out, (int64_t)count);
 }
 

@@ -11,6 +11,7 @@
  * Events cannot be collected for a whole iteration, because each must be sent before its command's reply. */
 #include "shards/pubsub/notify.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
@@ -19,8 +20,10 @@
 #include "core/config/sections/monitoring.h"
 #include "core/exec/field_event.h"
 #include "net/conn.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/request/inflight/undo_log.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/message.h"
@@ -37,14 +40,24 @@ struct notify_event {
     int db;
     enum topic_kind kind;    /* for a message: channel or shard channel */
     struct push_cause cause; /* the command that has caused it */
+    struct event_order_rank rank;
 };
 
 /* The events for one shard. */
 struct notify_batch {
     struct message message;
     struct message *then; /* runs after the events; may be NULL */
+    struct receipt *receipt;
     size_t len;
     char events[];
+};
+
+/* A record that waits for its turn. */
+struct notify_queued {
+    struct event_order_item item;
+    struct receipt *receipt;
+    struct notify_event header;
+    char text[];
 };
 
 /* Maps an event class to its notify-keyspace-events flag. */
@@ -146,23 +159,53 @@ static void notify_deliver(struct shard *shard, const struct key_event *e) {
     shard->pubsub->skips_ports = false;
 }
 
+/* Delivers a record. `text` is its key or channel, and `rest` its fields or payload. */
+static void notify_deliver_record(struct shard *shard, const struct notify_event *header, struct bytes text,
+                                  struct bytes rest) {
+    struct push_cause outer = shard->cause;
+    shard->cause = header->cause;
+    if (header->name != NULL)
+        notify_deliver(
+            shard, &(struct key_event){.db = header->db, .name = header->name, .key = text, .fields = rest});
+    else
+        (void)pubsub_deliver(shard, header->kind, text, rest);
+    shard->cause = outer;
+}
+
+static void notify_deliver_queued(struct shard *shard, struct event_order_item *item) {
+    struct notify_queued *queued = CONTAINER_OF(item, struct notify_queued, item);
+    const struct notify_event *header = &queued->header;
+    notify_deliver_record(shard, header, bytes_of(queued->text, header->key_len),
+                          bytes_of(queued->text + header->key_len, header->fields_len));
+    receipt_sign(shard, queued->receipt);
+    mem_free(queued);
+}
+
+/* Like notify_deliver_record, but queues a copy if the record's turn has not come. The caller signs the receipt. */
+static void notify_accept(struct shard *shard, const struct notify_event *header, struct bytes text,
+                          struct bytes rest, struct receipt *receipt) {
+    if (!event_order_must_wait(shard->event_order, &header->rank) || INJECTED(EVENTS_UNORDERED)) {
+        notify_deliver_record(shard, header, text, rest);
+        return;
+    }
+    struct notify_queued *queued = mem_alloc_uncounted(sizeof *queued + text.len + rest.len);
+    *queued = (struct notify_queued){.item = {.rank = header->rank, .deliver = notify_deliver_queued},
+                                     .receipt = receipt_retain(receipt),
+                                     .header = *header};
+    (void)bytes_copy_short(bytes_copy_short(queued->text, text), rest);
+    event_order_add(shard, &queued->item);
+}
+
 static void notify_arrive(struct shard *shard, struct message *message) {
     struct notify_batch *batch = CONTAINER_OF(message, struct notify_batch, message);
-    struct push_cause outer = shard->cause;
     for (size_t at = 0; at < batch->len;) {
         struct notify_event header;
         memcpy(&header, batch->events + at, sizeof header);
-        struct key_event e = {.db = header.db, .name = header.name};
-        e.key = bytes_of(batch->events + at + sizeof header, header.key_len);
-        e.fields = bytes_of(e.key.ptr + e.key.len, header.fields_len);
-        shard->cause = header.cause;
-        if (e.name != NULL)
-            notify_deliver(shard, &e);
-        else
-            (void)pubsub_deliver(shard, header.kind, e.key, e.fields);
-        at += sizeof header + e.key.len + e.fields.len;
+        struct bytes text = bytes_of(batch->events + at + sizeof header, header.key_len);
+        notify_accept(shard, &header, text, bytes_of(text.ptr + text.len, header.fields_len), batch->receipt);
+        at += sizeof header + header.key_len + header.fields_len;
     }
-    shard->cause = outer;
+    receipt_sign(shard, batch->receipt);
     struct message *then = batch->then;
     mem_free(batch);
     if (then != NULL)
@@ -187,10 +230,11 @@ static struct notify_batch *notify_get_batch(struct shard *shard, unsigned to, s
         pubsub->collected = mem_zalloc(shard->server->shard_count * sizeof(struct notify_batch *));
     struct notify_batch *batch = pubsub->collected[to];
     size_t len = batch ? batch->len : 0;
+    struct receipt *receipt = batch ? batch->receipt : NULL;
     size_t bytes = sizeof *batch + len + more_bytes;
     if (batch == NULL || bytes > mem_usable(batch))
         batch = pubsub->collected[to] = mem_realloc_uncounted(batch, bytes + len);
-    *batch = (struct notify_batch){.message.run = notify_arrive, .len = len};
+    *batch = (struct notify_batch){.message.run = notify_arrive, .receipt = receipt, .len = len};
     shard_set_add(&pubsub->collected_for, to);
     shard->outbox.send_collected = notify_send_collected; /* I1 */
     return batch;
@@ -203,21 +247,50 @@ static void notify_put(struct notify_batch *batch, struct bytes text) {
 }
 
 /* Appends a record to the batch for shard `to`. Returns true if the batch is now full, and should be sent. */
-static bool notify_collect(struct shard *shard, unsigned to, struct notify_event e, struct bytes key,
-                           struct bytes payload) {
-    e.cause = shard_get_cause(shard);
-    e.key_len = key.len;
-    e.fields_len = payload.len;
-    struct notify_batch *batch = notify_get_batch(shard, to, sizeof e + key.len + payload.len);
-    notify_put(batch, bytes_of(&e, sizeof e));
-    notify_put(batch, key);
-    notify_put(batch, payload);
+static bool notify_collect(struct shard *shard, unsigned to, const struct notify_event *header,
+                           struct bytes text, struct bytes rest, struct receipt *receipt) {
+    struct notify_batch *batch = notify_get_batch(shard, to, sizeof *header + text.len + rest.len);
+    if (batch->receipt == NULL)
+        batch->receipt = receipt_retain(receipt);
+    notify_put(batch, bytes_of(header, sizeof *header));
+    notify_put(batch, text);
+    notify_put(batch, rest);
     return batch->len >= NOTIFY_BATCH_BYTES_MAX;
 }
 
-void notify_collect_message(struct shard *shard, unsigned to, enum topic_kind kind, struct bytes channel,
-                            struct bytes payload) {
-    if (notify_collect(shard, to, (struct notify_event){.kind = kind}, channel, payload))
+/* Completes the header, and passes the record to these shards, of which there is at least one. Returns true if a batch
+ * is full. */
+static bool notify_distribute(struct shard *shard, const struct shard_set *shards,
+                              struct notify_event *header, struct bytes text, struct bytes rest) {
+    header->cause = shard_get_cause(shard);
+    header->key_len = text.len;
+    header->fields_len = rest.len;
+    struct receipt *receipt = receipt_issue(shard, header->cause);
+    bool delivers_all = shard_stops_all(shard) && !(header->name != NULL && INJECTED(GLOBAL_EVENTS_QUEUE));
+    bool is_full = false;
+    SHARD_SET_FOR_EACH (to, shards) {
+        if (to != shard->index && !delivers_all) {
+            is_full |= notify_collect(shard, to, header, text, rest, receipt);
+            continue;
+        }
+        notify_accept(shard->server->shards[to], header, text, rest, receipt);
+        receipt_sign(shard->server->shards[to], receipt_retain(receipt));
+    }
+    receipt_release(shard, receipt);
+    return is_full;
+}
+
+/* The rank of what the running command causes, without a key. */
+static struct event_order_rank notify_rank(const struct shard *shard) {
+    struct push_cause cause = shard_get_cause(shard);
+    bool is_pipelined = shard->current != NULL && (shard->current->flags & REQUEST_IS_PIPELINED);
+    return (struct event_order_rank){.cause = cause, .is_pipelined = is_pipelined && cause.conn_id != 0};
+}
+
+void notify_publish_message(struct shard *shard, const struct shard_set *shards, enum topic_kind kind,
+                            struct bytes channel, struct bytes payload) {
+    struct notify_event header = {.kind = kind, .rank.cause = shard_get_cause(shard)};
+    if (!shard_set_is_empty(shards) && notify_distribute(shard, shards, &header, channel, payload))
         shard_send_collected(shard);
 }
 
@@ -239,20 +312,20 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
     struct shard_set subscribed = {{0}};
     notify_messages(shard, event, &subscribed);
     notify_pace_note_sent(&shard->pubsub->pace, &subscribed);
+    if (shard_set_is_empty(&subscribed))
+        return;
+    /* These are no changes that the command has asked for, so they have no place among those of its connection. */
+    bool is_incidental = event->event_class == EVENT_EXPIRED || event->event_class == EVENT_EVICTED ||
+                         event->event_class == EVENT_KEY_MISS;
     struct notify_event header = {.name = event->name, .db = event->db};
-    bool must_send = !shard->pubsub->is_collecting;
-    SHARD_SET_FOR_EACH (to, &subscribed) {
-        if (to == shard->index)
-            continue;
-        if (shard_stops_all(shard) && !INJECTED(GLOBAL_EVENTS_QUEUE))
-            notify_deliver(shard->server->shards[to], event);
-        else
-            must_send |= notify_collect(shard, to, header, event->key, event->fields);
-    }
-    if (must_send)
+    if (!is_incidental)
+        header.rank = notify_rank(shard);
+    uint64_t hash = keyhash_hash(event->key, shard->engine.hash_seed);
+    header.rank.key_id = hash + (uint64_t)event->db;
+    bool is_full = notify_distribute(shard, &subscribed, &header, event->key, event->fields);
+    receipt_note_key(shard, hash);
+    if (is_full || !shard->pubsub->is_collecting)
         shard_send_collected(shard);
-    if (shard_set_has(&subscribed, shard->index))
-        notify_deliver(shard, event);
 }
 
 /* The header of a record in undo->messages, which waits until its script commits. The channel and the payload of a
@@ -260,6 +333,7 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
 struct held_message {
     const struct command *command; /* NULL: an event */
     const char *event;
+    unsigned event_class;
     int db;
     size_t first_len;
     size_t text_len;
@@ -276,8 +350,11 @@ void notify_hold_message(struct undo *undo, const struct command *command, struc
 }
 
 static void notify_hold_event(struct undo *undo, const struct key_event *e) {
-    struct held_message m = {
-        .event = e->name, .db = e->db, .first_len = e->key.len, .text_len = e->fields.len};
+    struct held_message m = {.event = e->name,
+                             .event_class = e->event_class,
+                             .db = e->db,
+                             .first_len = e->key.len,
+                             .text_len = e->fields.len};
     buf_put(&undo->messages, &m, sizeof m);
     buf_put_bytes(&undo->messages, e->key);
     buf_put_bytes(&undo->messages, e->fields);
@@ -308,8 +385,10 @@ void notify_release_held(const struct undo *undo) {
         if (is_message)
             publish_txn_send(undo->x, m.command, first, text);
         else if (m.command == NULL)
-            notify_publish(undo->x->host,
-                           &(struct key_event){.db = m.db, .name = m.event, .key = first, .fields = text});
+            notify_publish(
+                undo->x->host,
+                &(struct key_event){
+                    .db = m.db, .event_class = m.event_class, .name = m.event, .key = first, .fields = text});
         at += sizeof m + m.first_len + m.text_len;
     }
 }

@@ -11,8 +11,8 @@
  * The last four carry only events that name hash fields (key_event.fields).
  *
  * Handlers report every event (exec_event), and notify-keyspace-events filters them. When it is empty, an event
- * costs one comparison. An event is sent to the subscribers' shards before the command's reply, so subscribers
- * receive it before any message caused by that reply.
+ * costs one comparison. An event is sent to its subscribers before the command's reply (receipt.h), and in the order
+ * of event_order.h.
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -22,6 +22,7 @@
 struct command;
 struct message;
 struct shard;
+struct shard_set;
 struct undo;
 
 /* The events between these two calls travel in one message per shard, as far as their order with other messages allows.
@@ -29,10 +30,10 @@ struct undo;
 void notify_begin_batch(struct shard *shard);
 void notify_end_batch(struct shard *shard);
 
-/* Adds a copy of a transaction's message to the events for shard `to`. That shard delivers it on arrival, without
- * waiting for the lock on its subscribers, which the transaction holds (publish_txn.h). */
-void notify_collect_message(struct shard *shard, unsigned to, enum topic_kind kind, struct bytes channel,
-                            struct bytes payload);
+/* Sends a copy of a transaction's message to these shards, in order with its events. They deliver it without waiting
+ * for the lock on their subscribers, which the transaction holds (publish_txn.h). */
+void notify_publish_message(struct shard *shard, const struct shard_set *shards, enum topic_kind kind,
+                            struct bytes channel, struct bytes payload);
 
 /* Takes a message, which runs on shard `to` after what was collected for it. Call shard_send_collected before
  * collecting more for that shard. */

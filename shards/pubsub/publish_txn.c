@@ -127,21 +127,12 @@ uint64_t publish_txn_count(const struct exec *x, const struct command *command, 
 void publish_txn_send(const struct exec *x, const struct command *command, struct bytes channel,
                       struct bytes payload) {
     struct shard *shard = x->host;
-    struct publish_txn *txn = shard->current->publish;
-    struct shard_set subscribed = {{0}};
-    if (txn != NULL || x->engines != NULL)
-        (void)pubsub_find_shards(shard, command, channel, &subscribed);
-    shard_set_remove(&subscribed, shard->index);
-    SHARD_SET_FOR_EACH (i, &subscribed) {
+    struct shard_set subscribed;
+    (void)pubsub_find_shards(shard, command, channel, &subscribed);
+    SHARD_SET_FOR_EACH (i, &subscribed)
         if (!can_reach(x, i))
-            continue;
-        if (x->engines != NULL)
-            (void)pubsub_deliver(shard->server->shards[i], pubsub_kind(command), channel, payload);
-        else
-            notify_collect_message(shard, i, pubsub_kind(command), channel, payload);
-    }
-    if (can_reach(x, shard->index))
-        (void)pubsub_deliver(shard, pubsub_kind(command), channel, payload);
+            shard_set_remove(&subscribed, i);
+    notify_publish_message(shard, &subscribed, pubsub_kind(command), channel, payload);
 }
 
 /* ---- unlocking ---- */

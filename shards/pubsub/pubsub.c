@@ -34,6 +34,7 @@
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
 #include "core/resp/resp_write.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"
 #include "shards/request/slots/slot_stats.h"
@@ -363,5 +364,13 @@ uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes 
     }
     if (kind == TOPIC_CHANNELS)
         pubsub_match(shard, channel, message, &out, &receivers);
+    return receivers;
+}
+
+uint64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct bytes channel,
+                        struct bytes message) {
+    uint64_t receivers = pubsub_deliver(shard, kind, channel, message);
+    if (receivers != 0)
+        receipt_sign(shard, receipt_issue(shard, shard_get_cause(shard)));
     return receivers;
 }

@@ -66,6 +66,12 @@ void pubsub_deinit(struct pubsub *pubsub);
 /* The number of topics that have subscribers on any shard. O(1); any thread. */
 uint32_t pubsub_count_topics(const struct server *server, enum topic_kind kind);
 
+/* True if some client has subscribed to a channel or pattern. O(1); any thread. */
+static inline bool pubsub_has_subscribers(const struct server *server) {
+    return pubsub_count_topics(server, TOPIC_CHANNELS) != 0 ||
+           pubsub_count_topics(server, TOPIC_PATTERNS) != 0;
+}
+
 /* Registers this shard for a topic before a client subscribes, until pubsub_unpin. Returns true if all shards already
  * send the topic's messages here. Otherwise the caller must complete a scatter-gather before it subscribes, or the
  * subscriber could receive an old message and miss newer ones. */
@@ -112,4 +118,8 @@ const struct topic *pubsub_find_channel(const struct shard *shard, struct bytes 
  * pattern subscribers, or TOPIC_SHARD_CHANNELS. Keyspace events and messages from other nodes cannot be refused. If
  * their channel would fail pubsub_check_channel, they skip the pattern subscribers, and a warning is logged. */
 uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes channel,
+                        struct bytes message);
+
+/* Like pubsub_deliver, for the running command, whose reply then waits until the message has been sent (receipt.h). */
+uint64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct bytes channel,
                         struct bytes message);

@@ -4,10 +4,8 @@
  * *reader*. When any client later changes k, shard 2 forgets the readers of k and sends one message to each shard that
  * has some. Shard 0 then pushes `invalidate [k]` to its client.
  *
- * An invalidation must not overtake the reply of the read, or the client would cache a stale value. It cannot, because
- * the owner sends both to the same inbox. If the read and the write are in one batch, the invalidation arrives first.
- * But the reply is still outstanding then, and pushes wait behind outstanding replies (net/reply_order.h). FLUSHALL
- * reaches all shards at one point of the global order, so each shard notifies its own clients.
+ * A receipt travels with these messages, so that the write's reply waits for them (receipt.h). FLUSHALL reaches all
+ * shards at one point of the global order, so each shard notifies its own clients.
  *
  *   I1  engine_ops.on_changed is set while any key is tracked or broadcasting is on (shard_observe_changes).
  *   I2  Messages identify clients by ID, and are dropped if the client is gone.
@@ -29,8 +27,10 @@
 #include "core/config/sections/clients.h"
 #include "core/config/sections/memory.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/request/inflight/key_list.h"
+#include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 
 enum {
@@ -47,21 +47,11 @@ enum {
 struct tracking_change {
     struct message message;
     struct push_cause cause;
+    struct receipt *receipt;
+    uint64_t hash;
     uint32_t count;
     uint32_t name_len;
     uint64_t conns[]; /* `count` client IDs; the key's name follows them */
-};
-
-/* An invalidation for the client that REDIRECT names. If that client is gone, the message returns to the shard of the
- * tracking client. */
-struct tracking_redirect {
-    struct message message;
-    uint64_t to;   /* the client ID of the redirect target */
-    uint64_t from; /* the client ID of the tracking client */
-    unsigned from_shard;
-    bool is_returned;
-    size_t len;
-    char keys[]; /* a RESP array of `len` bytes; empty: all keys */
 };
 
 void tracking_init(struct tracking *tracking) {
@@ -84,87 +74,6 @@ void tracking_deinit(struct tracking *tracking) {
     hashtable_deinit(&tracking->changed);
 }
 
-/* ---- sending invalidations ---- */
-
-static struct bytes tracking_null(const struct conn *conn) {
-    return conn->proto >= 3 ? BYTES_LIT("_\r\n") : BYTES_LIT("$-1\r\n");
-}
-
-/* RESP2 can carry an invalidation only as a Pub/Sub message to a subscribed redirect target. */
-static void tracking_push(struct conn *conn, struct bytes keys, bool is_redirected) {
-    struct resp_out out;
-    struct buf text;
-    if (conn->proto < 3 && !(is_redirected && conn_is_subscribed(conn)))
-        return;
-    buf_init(&text);
-    resp_out_init(&out, &text, conn->proto);
-    resp_push(&out, conn->proto >= 3 ? 2 : 3);
-    if (conn->proto >= 3) {
-        resp_bulk_cstr(&out, "invalidate");
-    } else {
-        resp_bulk_cstr(&out, "message");
-        resp_bulk_cstr(&out, "__redis__:invalidate");
-    }
-    resp_raw(&out, keys.len ? keys : tracking_null(conn));
-    shard_push(conn->host->ctx, conn, buf_span_all(&text));
-    buf_deinit(&text);
-}
-
-static void tracking_note_broken(struct shard *shard, uint64_t conn_id, uint64_t redirect) {
-    struct conn *conn = shard_find_conn(shard, conn_id);
-    if (!conn || tracking_redirect_id(conn) != redirect) /* I2 */
-        return;
-    shard_conn_of(conn)->tracking->mode |= TRACKING_BROKEN;
-    if (conn->proto < 3)
-        return;
-    struct resp_out out;
-    struct buf text;
-    buf_init(&text);
-    resp_out_init(&out, &text, conn->proto);
-    resp_push(&out, 2);
-    resp_bulk_cstr(&out, "tracking-redir-broken");
-    resp_int(&out, (int64_t)redirect);
-    conn_push(conn, buf_bytes(&text));
-    buf_deinit(&text);
-}
-
-static void tracking_on_redirect(struct shard *shard, struct message *message) {
-    struct tracking_redirect *msg = CONTAINER_OF(message, struct tracking_redirect, message);
-    if (msg->is_returned) {
-        tracking_note_broken(shard, msg->from, msg->to);
-        mem_free(msg);
-        return;
-    }
-    struct conn *conn = shard_find_conn(shard, msg->to);
-    if (conn && !conn->close_asap && !conn->close_after_reply) {
-        tracking_push(conn, bytes_of(msg->keys, msg->len), true);
-        mem_free(msg);
-        return;
-    }
-    msg->is_returned = true;
-    shard_send(shard, msg->from_shard, &msg->message);
-}
-
-void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys) {
-    const struct tracking_client *client = shard_conn_of(conn)->tracking;
-    if (client == NULL || client->redirect == 0) {
-        tracking_push(conn, keys, false);
-        return;
-    }
-    struct tracking_redirect *msg = mem_alloc_uncounted(sizeof *msg + keys.len);
-    *msg = (struct tracking_redirect){.message.run = tracking_on_redirect,
-                                      .to = client->redirect,
-                                      .from = conn->id,
-                                      .from_shard = shard->index,
-                                      .len = keys.len};
-    if (keys.len)
-        memcpy(msg->keys, keys.ptr, keys.len);
-    if (client->redirect_shard == shard->index)
-        tracking_on_redirect(shard, &msg->message);
-    else
-        shard_send(shard, client->redirect_shard, &msg->message);
-}
-
 /* ---- a key has changed ---- */
 
 /* Publishes the number of tracked keys, which other shards read when the limit is small. */
@@ -184,8 +93,9 @@ static void tracking_publish(struct shard *shard) {
 }
 
 /* Sends an invalidation to the readers on this shard. A reader may have disconnected, or changed its tracking mode,
- * since its read. */
-static void tracking_invalidate_readers(struct shard *shard, const struct tracking_change *c) {
+ * since its read. Returns false if none is left. */
+static bool tracking_invalidate_readers(struct shard *shard, const struct tracking_change *c) {
+    bool has_sent = false;
     struct resp_out out;
     struct buf keys;
     buf_init(&keys);
@@ -202,26 +112,36 @@ static void tracking_invalidate_readers(struct shard *shard, const struct tracki
             conn->is_served = true; /* I3 */
         if (conn->blocked_client != NULL && c->cause.conn_id == 0)
             shard_conn_of(conn)->tracking->eviction_position = conn->order.next; /* I5 */
-        tracking_send_invalidation(shard, conn, buf_bytes(&keys));
+        tracking_send(shard, conn,
+                      (struct tracking_invalidation){buf_bytes(&keys), tracking_key_bit(c->hash),
+                                                     conn->id == c->cause.conn_id});
+        has_sent = true;
     }
     buf_deinit(&keys);
+    return has_sent;
 }
 
 static void tracking_change_arrive(struct shard *shard, struct message *message) {
     struct tracking_change *c = CONTAINER_OF(message, struct tracking_change, message);
     struct push_cause outer = shard->cause;
     shard->cause = c->cause;
-    tracking_invalidate_readers(shard, c);
+    if (tracking_invalidate_readers(shard, c))
+        receipt_sign(shard, c->receipt);
+    else
+        receipt_release(shard, c->receipt);
     shard->cause = outer;
     mem_free(c);
 }
 
 static struct tracking_change *tracking_change_new(const struct tracked_key *key, struct push_cause cause,
-                                                   unsigned shard) {
+                                                   struct receipt *receipt, unsigned shard) {
     struct tracking_change *c =
         mem_alloc_uncounted(sizeof *c + key->count * sizeof c->conns[0] + key->name_len);
-    *c = (struct tracking_change){
-        .message.run = tracking_change_arrive, .cause = cause, .name_len = key->name_len};
+    *c = (struct tracking_change){.message.run = tracking_change_arrive,
+                                  .cause = cause,
+                                  .receipt = receipt_retain(receipt),
+                                  .hash = key->node.hash,
+                                  .name_len = key->name_len};
     for (uint32_t i = 0; i < key->count; i++)
         if (tracking_table_reader_shard(key->readers[i]) == shard)
             c->conns[c->count++] = tracking_table_reader_conn(key->readers[i]);
@@ -237,18 +157,31 @@ static void tracking_deliver(struct shard *shard, unsigned to, struct message *m
         shard_send(shard, to, message);
 }
 
-/* Sends the invalidation to each shard with readers. Takes the key. */
+/* True if the invalidation goes only to the connection of the command that has caused it. It follows that command's
+ * reply, which therefore need not wait. */
+static bool tracking_is_private(const struct shard *shard, const struct tracked_key *key,
+                                struct push_cause cause) {
+    return key->count == 1 && tracking_table_reader_conn(key->readers[0]) == cause.conn_id &&
+           !atomic_load_explicit(&shard->server->tracking->has_redirects, memory_order_relaxed);
+}
+
+/* Sends the invalidation to each shard with readers. Takes the key. A key that is only evicted from the table needs a
+ * receipt too, because its next write finds no readers. */
 static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key, struct push_cause cause) {
     struct shard_set shards = {{0}};
     for (uint32_t i = 0; i < key->count; i++)
         shard_set_add(&shards, tracking_table_reader_shard(key->readers[i]));
+    struct receipt *receipt = tracking_is_private(shard, key, cause) ? NULL : receipt_issue(shard, cause);
+    if (receipt != NULL)
+        receipt_note_key(shard, key->node.hash);
     SHARD_SET_FOR_EACH (to, &shards)
-        tracking_deliver(shard, to, &tracking_change_new(key, cause, to)->message);
+        tracking_deliver(shard, to, &tracking_change_new(key, cause, receipt, to)->message);
+    receipt_release(shard, receipt);
     tracking_table_free_key(key);
 }
 
-/* An implicit change, such as an expiry, has no writer for BCAST NOLOOP. Without BCAST, Redis 8.8 counts it as a write
- * of the client that has triggered it. */
+/* An implicit change, such as an expiry or the write of a script, has no writer for BCAST NOLOOP. Without BCAST, Redis
+ * counts it as a write of the client that has triggered it. */
 static void tracking_apply_change(struct shard *shard, int db, struct bytes key, uint64_t hash,
                                   bool is_implicit) {
     struct tracking *t = shard->tracking;
@@ -259,12 +192,20 @@ static void tracking_apply_change(struct shard *shard, int db, struct bytes key,
         tracking_invalidate_key(shard, known, cause);
     }
     if (t->is_broadcasting)
-        t->is_broadcasting = tracking_broadcast(shard, db, key, hash, is_implicit ? 0 : cause.conn_id);
+        t->is_broadcasting = tracking_broadcast(shard, db, key, hash, is_implicit);
     if (UNLIKELY(!tracking_is_on(t)))
         shard_observe_changes(shard, &t->is_observing, false); /* I1 */
 }
 
-void tracking_begin_broadcast(struct shard *shard) {
+bool tracking_has_key(const struct tracking *tracking, struct bytes key, uint64_t hash) {
+    return tracking_table_find(&tracking->table, key, hash) != NULL ||
+           (tracking->is_broadcasting && tracking_may_match(&tracking->prefixes, key));
+}
+
+void tracking_begin_broadcast(struct shard *shard, struct bytes prefix) {
+    if (!shard->tracking->is_broadcasting)
+        shard->tracking->prefixes = (struct tracking_prefixes){};
+    tracking_add_prefix(&shard->tracking->prefixes, prefix);
     shard->tracking->is_broadcasting = true;
     shard_observe_changes(shard, &shard->tracking->is_observing, true); /* I1 */
 }
@@ -278,16 +219,27 @@ static uint8_t tracking_flag_of(uint8_t mode, bool has_caching_flag) {
     return REQUEST_TRACK;
 }
 
-uint8_t tracking_flag(struct conn *conn, const struct command *command) {
+void tracking_begin_command(struct conn *conn, const struct command *command) {
+    if ((command->flags & CMD_NO_AUTH) &&
+        (tracking_mode(conn) & TRACKING_BROADCAST)) /* it may change the user */
+        tracking_flush(conn->host->ctx);
+}
+
+uint8_t tracking_flag(struct conn *conn, const struct request *request) {
+    const struct command *command = request->command;
     uint8_t mode = tracking_mode(conn);
     bool has_caching_flag = (mode & TRACKING_CACHING) != 0;
     bool is_exec = command->id == COMMAND_EXEC;
-    if ((mode & TRACKING_BROADCAST) && (command->flags & CMD_NO_AUTH)) /* it may change the user */
-        tracking_flush(conn->host->ctx);
+    tracking_begin_command(conn, command);
     if (has_caching_flag && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI && !is_exec)
         tracking_end_caching(conn);
     bool may_read = tracking_is_read(command) || is_exec || command->group == GROUP_SCRIPTING;
-    return may_read ? tracking_flag_of(mode, has_caching_flag) : 0;
+    if (mode && reply_order_is_idle(&conn->order)) /* a read that has replied at once has used no position */
+        shard_conn_of(conn)->tracking->reads_until = 0;
+    if (!mode || !may_read)
+        return 0;
+    tracking_note_read(conn, request);
+    return tracking_flag_of(mode, has_caching_flag);
 }
 
 uint8_t tracking_flag_in_exec(const struct conn *conn) {
@@ -412,12 +364,39 @@ static void tracking_drop_table(struct shard *shard) {
 static void tracking_invalidate_all(struct shard *shard, uint8_t spared_modes) {
     if (shard->tracking->clients == 0)
         return;
+    struct push_cause cause = shard_get_cause(shard);
     LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
         if (!tracking_mode(conn) || (tracking_mode(conn) & spared_modes))
             continue;
         shard_conn_of(conn)->tracking->flush_position = conn->order.next;
-        tracking_send_invalidation(shard, conn, BYTES_NONE);
+        tracking_send(shard, conn,
+                      (struct tracking_invalidation){BYTES_NONE, UINT64_MAX, conn->id == cause.conn_id});
     }
+    receipt_sign(shard, receipt_issue(shard, cause));
+}
+
+static void tracking_sign_null(struct shard *shard, void *receipt) {
+    if (shard->tracking->clients == 0)
+        return;
+    SHARD_SET_FOR_EACH (to, &shard->tracking->redirect_shards)
+        receipt_note_forwarded(shard, to);
+    receipt_sign(shard, receipt_retain(receipt));
+}
+
+static void tracking_release_null(struct shard *shard, void *receipt) {
+    receipt_release(shard, receipt);
+}
+
+/* Makes the replies that show any key of this shard wait until all shards have sent their null invalidations. A shard's
+ * part of a flush may be waiting for key locks, and a barrier follows it. */
+static void tracking_await_nulls(struct shard *shard) {
+    static const struct barrier_ops ops = {.on_exclusive = tracking_sign_null,
+                                           .on_done = tracking_release_null};
+    struct receipt *receipt = receipt_issue(shard, shard_get_cause(shard));
+    if (receipt == NULL)
+        return;
+    receipt_note_all_keys(shard);
+    barrier_broadcast(shard, &ops, receipt);
 }
 
 void tracking_note_flush(struct shard *shard, bool is_shard_only) {
@@ -427,6 +406,9 @@ void tracking_note_flush(struct shard *shard, bool is_shard_only) {
     if (t->flushed_at == now)
         return;
     t->flushed_at = now; /* FLUSHALL empties one database after the other */
+    bool has_broadcast = t->is_broadcasting && pubsub_count_topics(shard->server, TOPIC_PREFIXES) != 0;
+    if ((t->table.keys.count || has_broadcast) && !is_shard_only)
+        tracking_await_nulls(shard);
     if (t->table.keys.count && !is_shard_only)
         tracking_drop_table(shard);
     tracking_invalidate_all(shard, 0);
@@ -459,6 +441,7 @@ void tracking_configure(struct shard *shard) {
         *message = (struct message){.run = tracking_on_table_dropped};
         tracking_deliver(shard, to, message);
     }
+    tracking_await_nulls(shard);
 }
 
 /* Enforces a limit that is too small for tracking_shared.total_keys. It sums the exact counts, and only one
@@ -519,7 +502,7 @@ static void tracking_invalidate_request(struct shard *shard, const struct reques
     resp_array(&out, list.count);
     for (unsigned i = 0; i < list.count; i++)
         resp_bulk(&out, list.items[i].name);
-    tracking_send_invalidation(shard, r->to.conn, buf_bytes(&keys));
+    tracking_send(shard, r->to.conn, (struct tracking_invalidation){buf_bytes(&keys), UINT64_MAX, true});
     buf_deinit(&keys);
     key_list_deinit(&list);
 }
@@ -529,7 +512,8 @@ void tracking_note_served(struct shard *shard, const struct request *r, bool is_
     if (client == NULL || !tracking_is_read(r->command))
         return;
     if (is_remote && r->to.position < client->flush_position)
-        tracking_send_invalidation(shard, r->to.conn, BYTES_NONE); /* I4 */
+        tracking_send(shard, r->to.conn,
+                      (struct tracking_invalidation){BYTES_NONE, UINT64_MAX, true}); /* I4 */
     else if (r->to.position < client->eviction_position)
         tracking_invalidate_request(shard, r); /* I5 */
 }
@@ -538,9 +522,16 @@ void tracking_start(struct conn *conn, struct tracking_client options) {
     struct shard *shard = conn->host->ctx;
     struct shard_conn *state = shard_conn_of(conn);
     if (state->tracking == NULL) {
-        state->tracking = mem_alloc(sizeof *state->tracking);
+        state->tracking = mem_zalloc(sizeof *state->tracking);
         shard->tracking->clients++;
     }
+    if (options.redirect != 0) {
+        shard_set_add(&shard->tracking->redirect_shards, options.redirect_shard);
+        atomic_store_explicit(&shard->server->tracking->has_redirects, true, memory_order_relaxed);
+    }
+    options.late = state->tracking->late;
+    options.reads_until = conn->order.next; /* this command may be part of an EXEC that reads */
+    options.read_bits = UINT64_MAX;
     *state->tracking = options;
     state->can_receive_pushes = true;
 }
@@ -554,5 +545,6 @@ void tracking_stop(struct conn *conn) {
     state->tracking = NULL;
     state->can_receive_pushes = conn_is_subscribed(conn);
     pubsub_unsubscribe_kind(shard, conn, TOPIC_PREFIXES);
-    shard->tracking->clients--;
+    if (--shard->tracking->clients == 0)
+        shard->tracking->redirect_shards = (struct shard_set){};
 }

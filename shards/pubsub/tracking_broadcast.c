@@ -1,8 +1,8 @@
 /* tracking_broadcast.c: invalidations for BCAST clients.
  *
- * A changed key is sent at once to the shards with such clients. They collect and deduplicate keys until the end of
- * the iteration. Prefixes are stored as topics (topics.h), so clients with the same prefix share one encoded
- * message.
+ * A changed key that may match a prefix is sent at once to the shards with such clients. They collect and deduplicate
+ * keys until the end of the iteration. Prefixes are stored as topics (topics.h), so clients with the same prefix share
+ * one encoded message.
  *
  * A client is told only of keys that its user may read, by the key patterns and the databases. The keys that have been
  * collected are sent before a connection's permissions change, or it would keep a stale copy of a key that it could
@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"
 #include "shards/pubsub/tracking.h"
@@ -21,7 +22,9 @@
 struct changed_key {
     struct message message;
     struct hashtable_node node;
-    uint64_t writer; /* ID of the last writer */
+    struct receipt *receipt; /* until the key has arrived */
+    uint64_t writer;         /* ID of the last writer, for NOLOOP; 0: the change was implicit */
+    uint64_t cause;          /* ID of the client whose commands have caused all changes; 0: none has */
     int db;
     uint32_t name_len;
     char name[];
@@ -35,11 +38,13 @@ static struct bytes changed_name(const struct changed_key *key) {
 static void broadcast_arrive(struct shard *shard, struct message *message) {
     struct changed_key *key = CONTAINER_OF(message, struct changed_key, message);
     struct hashtable *changed = &shard->tracking->changed;
+    receipt_sign(shard, key->receipt);
     for (struct hashtable_node *n = hashtable_find(changed, key->node.hash); n; n = hashtable_find_next(n)) {
         struct changed_key *known = CONTAINER_OF(n, struct changed_key, node);
         if (known->db != key->db || !bytes_equal(changed_name(known), changed_name(key)))
             continue;
         known->writer = key->writer;
+        known->cause = known->cause == key->cause ? key->cause : 0;
         mem_free(key);
         return;
     }
@@ -47,24 +52,64 @@ static void broadcast_arrive(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* a visitor does not flush */
 }
 
-bool tracking_broadcast(struct shard *shard, int db, struct bytes name, uint64_t hash, uint64_t writer) {
+enum { PREFIX_BYTES_MAX = 63, PREFIX_HASH_SHIFT = 52 };
+static_assert((UINT64_MAX >> PREFIX_HASH_SHIFT) + 1 == (uint64_t)TRACKING_PREFIX_WORDS * 64);
+
+/* Extends the hash of a prefix, which starts as 0, by one byte. */
+static uint64_t prefix_hash_add(uint64_t hash, char byte) {
+    return (hash + (uint8_t)byte + 1) * UINT64_C(0x9e3779b97f4a7c15);
+}
+
+void tracking_add_prefix(struct tracking_prefixes *prefixes, struct bytes prefix) {
+    size_t len = MIN_OF(prefix.len, (size_t)PREFIX_BYTES_MAX);
+    uint64_t hash = 0;
+    for (size_t i = 0; i < len; i++)
+        hash = prefix_hash_add(hash, prefix.ptr[i]);
+    uint64_t bit = hash >> PREFIX_HASH_SHIFT;
+    prefixes->lengths |= UINT64_C(1) << len;
+    prefixes->words[bit / 64] |= UINT64_C(1) << bit % 64;
+}
+
+bool tracking_may_match(const struct tracking_prefixes *prefixes, struct bytes key) {
+    uint64_t hash = 0;
+    size_t len = 0;
+    for (uint64_t lengths = prefixes->lengths; lengths != 0; lengths >>= 1) {
+        uint64_t bit = hash >> PREFIX_HASH_SHIFT;
+        if (lengths & (prefixes->words[bit / 64] >> bit % 64) & 1)
+            return true;
+        if (len == key.len)
+            break;
+        hash = prefix_hash_add(hash, key.ptr[len++]);
+    }
+    return false;
+}
+
+bool tracking_broadcast(struct shard *shard, int db, struct bytes name, uint64_t hash, bool is_implicit) {
     struct shard_set shards;
     if (subscriber_index_find(shard->server->subscribers, TOPIC_PREFIXES, BYTES_NONE, &shards) == 0)
         return false;
+    if (!tracking_may_match(&shard->tracking->prefixes, name))
+        return true;
+    struct push_cause cause = shard_get_cause(shard);
+    struct receipt *receipt = receipt_issue(shard, cause);
+    receipt_note_key(shard, hash);
     SHARD_SET_FOR_EACH (to, &shards) {
         struct changed_key *key = mem_alloc(sizeof *key + name.len);
         *key = (struct changed_key){.message.run = broadcast_arrive,
                                     .node.hash = hash,
-                                    .writer = writer,
+                                    .receipt = receipt_retain(receipt),
+                                    .writer = is_implicit ? 0 : cause.conn_id,
+                                    .cause = cause.conn_id,
                                     .db = db,
                                     .name_len = (uint32_t)name.len};
         if (name.len)
             memcpy(key->name, name.ptr, name.len);
-        if (to == shard->index)
-            broadcast_arrive(shard, &key->message);
+        if (to == shard->index || shard_stops_all(shard))
+            broadcast_arrive(shard->server->shards[to], &key->message);
         else
             shard_send(shard, to, &key->message);
     }
+    receipt_release(shard, receipt);
     return true;
 }
 
@@ -89,6 +134,8 @@ static bool has_prefix(const struct changed_key *key, struct bytes prefix) {
 struct broadcast_filter {
     const struct acl_user *user; /* NULL: it may read all keys */
     uint64_t except;             /* omits the keys that this client has written last; 0: none */
+    uint64_t cause; /* unless 0: passes only the keys of this cause if `is_own`, and otherwise the others */
+    bool is_own;
 };
 
 static struct broadcast_filter broadcast_filter_of(const struct conn *conn) {
@@ -98,6 +145,8 @@ static struct broadcast_filter broadcast_filter_of(const struct conn *conn) {
 
 static bool broadcast_passes(struct broadcast_filter filter, const struct changed_key *key) {
     if (filter.except != 0 && key->writer == filter.except)
+        return false;
+    if (filter.cause != 0 && (key->cause == filter.cause) != filter.is_own)
         return false;
     return filter.user == NULL || acl_may_read_key(filter.user, key->db, changed_name(key));
 }
@@ -123,19 +172,41 @@ static bool broadcast_text(const struct changed_list *list, struct bytes prefix,
     return count != 0;
 }
 
+/* Sends two invalidations to a client whose replies are outstanding. That of other clients' changes overtakes them, and
+ * that of its own does not. */
+static void broadcast_apart(struct shard *shard, struct conn *conn, const struct changed_list *list,
+                            struct bytes prefix) {
+    struct broadcast_filter filter = broadcast_filter_of(conn);
+    struct buf text = {};
+    filter.cause = conn->id;
+    for (int part = 0; part < 2; part++) {
+        filter.is_own = part == 1;
+        if (broadcast_text(list, prefix, filter, &text))
+            tracking_send(shard, conn,
+                          (struct tracking_invalidation){buf_bytes(&text), UINT64_MAX, filter.is_own});
+    }
+    buf_deinit(&text);
+}
+
 /* Sends one invalidation to each client of the prefix. Consecutive clients with the same filter share its text. */
 static void broadcast_prefix(struct shard *shard, const struct changed_list *list, const struct topic *prefix,
                              struct buf *text) {
     struct broadcast_filter encoded = {};
+    bool is_encoded = false;
     bool has_keys = false;
     for (uint32_t i = 0; i < prefix->count; i++) {
         struct conn *conn = prefix->subscribers[i].conn;
+        if (!reply_order_is_idle(&conn->order) && tracking_redirect_id(conn) == 0) {
+            broadcast_apart(shard, conn, list, topic_name(prefix));
+            continue;
+        }
         struct broadcast_filter filter = broadcast_filter_of(conn);
-        if (i == 0 || filter.user != encoded.user || filter.except != encoded.except)
+        if (!is_encoded || filter.user != encoded.user || filter.except != encoded.except)
             has_keys = broadcast_text(list, topic_name(prefix), filter, text);
         encoded = filter;
+        is_encoded = true;
         if (has_keys)
-            tracking_send_invalidation(shard, conn, buf_bytes(text));
+            tracking_send(shard, conn, (struct tracking_invalidation){buf_bytes(text), UINT64_MAX, false});
     }
 }
 

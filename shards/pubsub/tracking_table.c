@@ -41,8 +41,8 @@ void tracking_table_deinit(struct tracking_table *tracked) {
     (void)tracking_table_deinit_step(tracked, BUDGET_UNLIMITED);
 }
 
-static struct tracked_key *tracking_table_find(const struct tracking_table *tracked, struct bytes name,
-                                               uint64_t hash) {
+struct tracked_key *tracking_table_find(const struct tracking_table *tracked, struct bytes name,
+                                        uint64_t hash) {
     for (struct hashtable_node *n = hashtable_find(&tracked->keys, hash); n; n = hashtable_find_next(n)) {
         struct tracked_key *key = CONTAINER_OF(n, struct tracked_key, node);
         if (bytes_equal(tracking_table_name(key), name))

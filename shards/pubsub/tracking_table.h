@@ -57,6 +57,10 @@ static inline struct bytes tracking_table_name(const struct tracked_key *key) {
     return bytes_of(key->name, key->name_len);
 }
 
+/* Returns the key, or NULL if it is not tracked. */
+struct tracked_key *tracking_table_find(const struct tracking_table *tracked, struct bytes name,
+                                        uint64_t hash);
+
 /* Adds a reader to the key. Copies the name. */
 void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint64_t hash, uint64_t reader);
 

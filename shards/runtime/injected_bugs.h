@@ -86,6 +86,9 @@ enum injected {
     INJECTED_SKIP_UNCONFIRMED,      /* 77: a sparse round skips a shard that has got a write meanwhile */
     INJECTED_REPLY_BEFORE_MERGE,    /* 78: a reply does not wait until its write is in the standard stream */
     INJECTED_NO_CHAIN,              /* 79: a write can survive without the earlier ones of its pipeline */
+    INJECTED_REPLY_BEFORE_PUSH,     /* 80: a reply does not wait until its invalidations have been sent */
+    INJECTED_READ_BEFORE_PUSH,      /* 81: a read does not wait for the invalidations of its key */
+    INJECTED_EVENTS_UNORDERED,      /* 82: the events of a pipeline are delivered as they arrive */
 };
 
 /* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */

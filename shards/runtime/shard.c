@@ -134,6 +134,17 @@ bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span me
     return cause.conn_id == conn->id;
 }
 
+void shard_push_ahead(const struct shard *shard, struct conn *conn, struct buf_span message) {
+    dcheck(!conn->order.is_holding);
+    size_t unsent_bytes = conn_queued_bytes(conn);
+    if (UNLIKELY(unsent_bytes > shard->host.output_check_bytes))
+        shard_limit_pushes(shard, conn, unsent_bytes);
+    if (conn_is_closing(conn))
+        return;
+    buf_put_span(&conn->out, message);
+    conn_schedule_flush(conn);
+}
+
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg) {
     const struct shard *shard = ctx;
     return blob_list_find(shard->host.arg_blobs, arg.ptr);

@@ -212,6 +212,10 @@ struct push_cause shard_get_cause(const struct shard *shard);
  * that connection has caused the message. */
 bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span message);
 
+/* Like shard_push, but the message overtakes the connection's outstanding replies. None of its commands may be writing
+ * a reply (conn_hold_pushes). */
+void shard_push_ahead(const struct shard *shard, struct conn *conn, struct buf_span message);
+
 /* engine_ops.find_arg_blob: the blob that holds this argument of the running command, or NULL. `ctx` is the shard. */
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg);
 

@@ -139,6 +139,8 @@ def concurrent_rounds(seed, connections, rounds):
 def is_valid(pipelines):
     """False for what has no single right result, or a documented difference. Removing commands can lead to that too."""
     commands = {command.args for pipeline in pipelines for command in pipeline.commands}
+    if any(b"SWAPDB" in args for args in commands) and any(b"TRACKING" in args for args in commands):
+        return False  # Redis does not invalidate the caches
     is_full = (b"CONFIG", b"SET", b"maxmemory", b"1") in commands
     if is_full and any(args[0] in (b"MOVE", b"SMOVE") for args in commands):
         return False  # these get OOM once the overdraft is used up, as it is by a replication backlog (core/handlers/cmd_memory.h)

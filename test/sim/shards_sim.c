@@ -28,6 +28,7 @@ enum {
     SHARDS_VECTORS_ONE_IN = 20,
     SHARDS_READERS_ONE_IN = 20,
     SHARDS_HANDOVER_ONE_IN = 20,
+    SHARDS_CACHES_ONE_IN = 20,
     SHARDS_FLASH_PIPELINES = 120,
     SHARDS_ACKED_STEP_NS = 20000
 };
@@ -90,6 +91,10 @@ static bool add_workloads(struct harness *h) {
     }
     if (h->seed % SHARDS_LISTING_ONE_IN == 6 && injected_bugs_current() == INJECTED_NOTHING) {
         harness_add_workload(h, &workload_listing, 15);
+        return false;
+    }
+    if (h->seed % SHARDS_CACHES_ONE_IN == 18) { /* alone: it flushes */
+        harness_add_workload(h, &workload_caches, 30);
         return false;
     }
     if (has_vectors(h->seed))
@@ -252,6 +257,8 @@ static uint64_t shards_focus(uint64_t seed) {
         {INJECTED_ACK_INHERITED, 20, 5},      {INJECTED_NO_WOUND, 12, 4},
         {INJECTED_IGNORE_RECALL, 12, 4},      {INJECTED_NO_KEPT_LOCK, 20, 10},
         {INJECTED_UNORDERED_FIRST, 20, 10},   {INJECTED_NO_RESTART_WAIT, 20, 10},
+        {INJECTED_REPLY_BEFORE_PUSH, 20, 18}, {INJECTED_READ_BEFORE_PUSH, 20, 18},
+        {INJECTED_EVENTS_UNORDERED, 40, 12},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
         if (rows[i].bug == injected_bugs_current())

@@ -23,6 +23,7 @@
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/request_keys.h"
@@ -368,9 +369,18 @@ void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
 void wait_queue_send_replies_together(struct shard *shard, const struct shard_set *shards,
                                       const uint64_t *lsns) {
     LINK_POP_EACH (struct blocked_client, w, &shard->wait_queue->served, served_link) {
-        SHARD_SET_FOR_EACH (owner, &w->owners)
-            if (shard_set_has(shards, owner))
-                add_source(shard->server->shards[owner], w, lsns[owner]);
+        SHARD_SET_FOR_EACH (index, &w->owners) {
+            if (!shard_set_has(shards, index))
+                continue;
+            struct shard *owner = shard->server->shards[index];
+            add_source(owner, w, lsns[index]);
+            if (owner == shard || !receipt_has_keys(owner->receipts))
+                continue;
+            if (w->request.to.coordinator == shard->index)
+                receipt_hold_reply_now(owner, &w->request);
+            else
+                receipt_hold_reply(owner, &w->request);
+        }
         send_reply(shard, w);
     }
 }

@@ -31,6 +31,7 @@
 #include "core/base/keyhash.h"
 #include "core/exec/command_counters.h"
 #include "core/exec/lent.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/fanout_clock.h"
@@ -193,6 +194,8 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
         if ((r->flags & REQUEST_IS_PART) && result == CALL_DONE)
             call_end_part(shard, r, &x, ticks);
     }
+    if (receipt_has_keys(shard->receipts) && (result == CALL_DONE || result == CALL_DEFERRED))
+        receipt_check_reply(shard, r);
     shard->current = previous; /* I3 */
     if (call->is_oom_out != NULL && UNLIKELY(out.error_code[0] != '\0') && strcmp(out.error_code, "OOM") == 0)
         *call->is_oom_out = true;

@@ -106,7 +106,7 @@ static void exec_deliver_copy(struct exec *x, const struct multi_batch_item *ite
     if (!pubsub_check_channel(x, item->command, item->argv[1]))
         return;
     resp_int(x->out,
-             (int64_t)pubsub_deliver(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
+             (int64_t)pubsub_publish(x->host, pubsub_kind(item->command), item->argv[1], item->argv[2]));
 }
 
 static bool exec_may_skip(const struct command *command) {
@@ -183,6 +183,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         x->engine->work.may_stop_later = i + 1 < stoppable_end;
         is_last_denied = exec_skips(x, call.command, i < stoppable_end) ||
                          (UNLIKELY(request.user) && !exec_is_allowed(x, &call));
+        if (x->conn)
+            tracking_begin_command(x->conn, call.command);
         if (item->is_copy)
             exec_deliver_copy(x, item);
         else if (!is_last_denied)

@@ -51,6 +51,7 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/request/slots/slot_check.h"
@@ -98,7 +99,10 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
     bool has_woken = wait_queue_is_due(shard->wait_queue);
     if (UNLIKELY(has_woken)) {
         shard_update_clock(shard);
+        uint64_t receipts = receipt_count(shard->receipts);
         wait_queue_serve_after(shard, r);
+        if (receipt_count(shard->receipts) != receipts) /* the served clients have caused pushes */
+            receipt_hold_reply(shard, r);
     }
     *lsn_out = UNLIKELY(shard->has_lsns) ? commit_end(shard, r) : 0;
     if (UNLIKELY(has_woken)) {

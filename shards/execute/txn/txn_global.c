@@ -28,6 +28,7 @@
 #include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/drain.h"
@@ -322,6 +323,8 @@ static void txn_global_finish_part(struct shard *owner, struct txn_global_part *
     part->lsn = lsn_later(own, seen);
     if (has_reply)
         part->lsn = commit_await(owner, &txn->request, part->lsn);
+    if (has_reply && txn->accesses_keys && receipt_has_keys(owner->receipts))
+        receipt_hold_reply(owner, &txn->request);
     wait_queue_send_replies(owner, part->lsn);
     keys_release(owner, &part->claim); /* I1 */
 }

@@ -33,6 +33,7 @@
 #include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/pubsub/publish_txn.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/request/inflight/key_list.h"
@@ -70,6 +71,7 @@ struct lend {
     uint64_t lsn;     /* what the reply depends on; set by the owner when it has its keys back */
     bool is_write;
     bool has_changed; /* a watched key has changed (EXEC) */
+    bool is_tracked;  /* the reply may have to wait for invalidations of these keys (receipt.h) */
     bool wants_done;  /* the coordinator holds the reply until it gets `lsn` */
     /* This owner's place in the logs. That of part 0 also takes the command's effects for replicas. */
     struct effect_reservation reservation;
@@ -274,6 +276,15 @@ void txn_lend_begin_attempt(struct shard *shard, const struct request *request, 
     txn_ask_owners(shard, txn_new(shard, keys), request);
 }
 
+/* On the owner, while it has locked the keys: sets lend->is_tracked. */
+static void txn_check_tracking(const struct shard *shard, struct lend *lend) {
+    if (LIKELY(!tracking_is_on(shard->tracking)) && !receipt_has_keys(shard->receipts))
+        return;
+    for (const struct lent_key *key = lend->keys; key < lend->keys + lend->key_count; key++)
+        lend->is_tracked |= receipt_has_key(shard->receipts, key->hash) ||
+                            (lend->is_write && tracking_has_key(shard->tracking, key->key, key->hash));
+}
+
 /* ---- the place of a borrower ---- */
 
 /* Continues once the borrower has its place and its subscribers. One that has been recalled does not wait for the
@@ -301,6 +312,7 @@ static void txn_on_place(struct shard *shard, struct callback *arrival) {
         loan_place(shard, loan);
         lend->bytes += loan->bytes;
     }
+    txn_check_tracking(shard, lend);
     txn_report(shard, lend->txn, txn_on_placed);
 }
 
@@ -379,6 +391,7 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
     if (INJECTED(EARLY_UNLOCK))
         keys_release(shard, &lend->claim);
     lend->clock_ms = shard->engine.now_ms;
+    txn_check_tracking(shard, lend);
     txn_report(shard, lend->txn, txn_run);
 }
 
@@ -478,6 +491,15 @@ static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source
                          source_count != 0 ? sources : NULL, source_count);
 }
 
+/* True if the reply must wait until the owners have their keys back. Only then do the effects get their LSNs, and the
+ * invalidations leave. Those for the client itself must reach it before any later reply. */
+static bool txn_awaits_owners(const struct shard *shard, const struct txn_lend *txn) {
+    bool is_tracked = false;
+    for (unsigned i = 0; i < txn->set.owner_count; i++)
+        is_tracked |= txn->lends[i].is_tracked;
+    return is_tracked || shard->has_lsns || shard_conn_of(txn->request.to.conn)->can_receive_pushes;
+}
+
 /* On the coordinator, once all keys have arrived: runs the handler, returns the keys, and replies unless it must wait
  * for the owners. */
 static void txn_run(struct shard *shard, struct message *message) {
@@ -497,8 +519,7 @@ static void txn_run(struct shard *shard, struct message *message) {
         wake_index_remove(shard->server, conn);
     publish_txn_end(shard, txn->request.publish);
     txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0, false);
-    /* Invalidations leave the owners when the keys return, and must reach the client before any later reply. */
-    bool wants_done = result == CALL_DONE && (shard->has_lsns || shard_conn_of(conn)->can_receive_pushes);
+    bool wants_done = result == CALL_DONE && txn_awaits_owners(shard, txn);
     txn_return_keys(shard, txn, wants_done);
     if (newly_blocked)
         blocking_begin(shard, newly_blocked); /* may send cancel messages, which must follow the parts */
@@ -603,6 +624,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         wait_queue_enqueue(shard, lend->blocked_part);
     }
     if (lend->wants_done) {
+        if (lend->is_tracked)
+            receipt_hold_reply(shard, &lend->txn->request);
         lend->lsn = commit_await(shard, &lend->txn->request, lend->lsn);
         txn_report(shard, lend->txn, txn_done_arrive);
     } else {

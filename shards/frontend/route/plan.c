@@ -10,6 +10,11 @@ static bool mixes_messages_and_events(const struct plan_needs *n) {
     return n->emits_events && !shard_set_is_empty(&n->subscribers);
 }
 
+/* True if splitting the request could change the order of its events. */
+static bool would_reorder_events(const struct plan_needs *n) {
+    return mixes_messages_and_events(n) || n->orders_events;
+}
+
 static enum plan_method choose_method(const struct plan_needs *n) {
     if (n->has_all_keys)
         return PLAN_ONE_SHARD;
@@ -25,8 +30,7 @@ static enum plan_method choose_method(const struct plan_needs *n) {
         return PLAN_ONE_SHARD;
     if (n->keeps_keys)
         return fits_owner && !n->uses_owners ? PLAN_PUBLISHING : PLAN_GLOBAL;
-    if (n->split != PLAN_ONE_SHARD && !n->watches && !n->conn && !n->may_retry &&
-        !mixes_messages_and_events(n))
+    if (n->split != PLAN_ONE_SHARD && !n->watches && !n->conn && !n->may_retry && !would_reorder_events(n))
         return n->split;
     if (n->uses_owners)
         return PLAN_GLOBAL;

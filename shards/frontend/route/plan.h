@@ -40,13 +40,14 @@ struct plan_needs {
     bool is_irreversible;  /* the request changes something that a rollback does not restore */
     bool watches;          /* the request depends on WATCH */
     bool has_all_keys;     /* engine_has_all_keys: no request waits for a key, so all run in their order */
-    bool may_retry;    /* the request has a script, patterns or linked keys, and may turn out to need more */
-    bool borrows;      /* with may_retry: the request is known to need more */
-    bool lends;        /* with may_retry: a failed attempt has found all the keys */
-    bool keeps_keys;   /* keys may not leave their owner, which checks and counts their slot */
-    bool uses_owners;  /* the request may use other keys of its keys' owners, so none may be lent */
-    bool may_link;     /* the request may link keys, which changes how later commands are routed */
-    bool emits_events; /* someone subscribes to keyspace events */
+    bool may_retry;     /* the request has a script, patterns or linked keys, and may turn out to need more */
+    bool borrows;       /* with may_retry: the request is known to need more */
+    bool lends;         /* with may_retry: a failed attempt has found all the keys */
+    bool keeps_keys;    /* keys may not leave their owner, which checks and counts their slot */
+    bool uses_owners;   /* the request may use other keys of its keys' owners, so none may be lent */
+    bool may_link;      /* the request may link keys, which changes how later commands are routed */
+    bool emits_events;  /* someone subscribes to keyspace events */
+    bool orders_events; /* the request's events must come from one shard (event_order.h) */
 };
 
 struct plan {

@@ -177,6 +177,7 @@ ATTR_HOT_INLINE void route_execute(struct shard *shard, struct conn *conn, struc
         (struct reply_to){.conn = conn, .position = conn->order.next, .coordinator = (uint16_t)shard->index};
     bool is_answered = execute_request(shard, r, out, &lsn);
     if (LIKELY(is_answered) && LIKELY(conn->reply_mode == CONN_REPLY_ON) && is_direct &&
+        LIKELY(conn->order.held == NULL) &&
         LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, lsn)))
         conn_schedule_flush(conn);
     else
@@ -639,7 +640,10 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         shard->server->hooks->takes_busy_command(shard, conn, &r, is_busy))
         return true;
     if (UNLIKELY(shard_conn_of(conn)->can_receive_pushes))
-        r.flags |= tracking_flag(conn, command);
+        r.flags |= tracking_flag(conn, &r);
+    if (UNLIKELY(shard->engine.ops.on_event != NULL) && !reply_order_is_idle(&conn->order) &&
+        !engine_has_all_keys(&shard->engine))
+        r.flags |= REQUEST_IS_PIPELINED;
     if (command->scope != SCOPE_CONN)
         route_keep_together(shard, conn, parsed);
     if (definitions_takes_request(conn, &r))

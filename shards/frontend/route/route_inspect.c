@@ -4,11 +4,12 @@
  * it would be counted again. So a second pass checks that no shard has run anything since the first.
  *
  *   I1  Between the two passes all shards were settled at once, so their state is a point of the serial order.
- *   I2  A shard is read only if all its writes have committed, so the reply has nothing to wait for (commit.h). */
+ *   I2  A shard is read only if the reply would have nothing to wait for there (commit.h, receipt.h). */
 #include "shards/frontend/route/route_inspect.h"
 
 #include "core/base/time_units.h"
 #include "core/command/command_id.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/inflight/inspect.h"
 #include "shards/request/stats/stats.h"
@@ -33,7 +34,7 @@ static bool inspected_read(struct shard *shard, unsigned index, int db, struct r
     const struct keyspace *ks = engine_find_db(&target->engine, db);
     *seen_out = (struct inspected){ks ? keyspace_count(ks) : 0, target->iteration,
                                    target->engine.counters[COUNTER_messages]};
-    bool is_valid = target->engine.hidden_slots == NULL &&
+    bool is_valid = target->engine.hidden_slots == NULL && !receipt_has_keys(target->receipts) &&
                     (!target->has_lsns || commit_is_complete(target->commit)); /* I2 */
     if (is_valid && key_out != NULL) {
         const struct entry *e = ks ? keyspace_random(ks, &shard->engine.rng) : NULL;

@@ -260,6 +260,9 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
     r->flags |= batch->flags & CMD_ADMIN ? REQUEST_HOLDS_CLIENTS : 0;
+    /* A BCAST client is told of the changes before an AUTH as its old user. Lent keys would report them too late. */
+    needs->all_shards |= (batch->flags & CMD_NO_AUTH) && request_may_write(r) &&
+                         pubsub_count_topics(shard->server, TOPIC_PREFIXES) != 0;
     /* MIGRATE would mistake a script's rollback for a concurrent write. A primary's commands cannot borrow. */
     needs->is_irreversible |= has_migrate || (needs->conn && (r->flags & REQUEST_FROM_PRIMARY));
     if (subject != 0)
@@ -295,6 +298,8 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
                                    .has_all_keys = engine_has_all_keys(&shard->engine),
                                    .emits_events =
                                        shard->engine.ops.on_event != NULL && !INJECTED(ONE_PHASE_EVENTS)};
+    p->needs.orders_events = UNLIKELY(p->needs.emits_events) && request_may_write(r) &&
+                             !(r->flags & REQUEST_FROM_PRIMARY) && pubsub_has_subscribers(shard->server);
     command_keys_init(&p->keys);
     if (r->multi != NULL)
         find_exec_needs(shard, p);

@@ -20,6 +20,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/search/catalog/search_catalog.h"
 #include "shards/execute/command/commit_command.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/request/slots/slot_check.h"
@@ -108,6 +109,8 @@ static void note_seen_writes(struct shard *shard, struct search_owner *owner) {
     uint64_t seen = shard->has_lsns && !owner->input->is_nested ? commit_read_all_lsn(shard) : 0;
     if (seen != 0 && !pending_replies_is_abandoned(shard->pending_replies, shard->index, owner->lsn))
         owner->lsn = commit_await(shard, owner->input->request, lsn_later(owner->lsn, seen));
+    if (receipt_has_keys(shard->receipts) && !owner->input->is_nested)
+        receipt_hold_reply(shard, owner->input->request);
 }
 
 /* Ends the task with this outcome, and releases its index (I1). Any outcome other than SEARCH_OUTCOME_ROWS cancels the

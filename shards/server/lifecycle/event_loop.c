@@ -45,6 +45,8 @@
 #include "shards/frontend/clients/conn_move.h"
 #include "shards/frontend/route/route.h"
 #include "shards/pubsub/publish_txn.h"
+#include "shards/pubsub/receipt.h"
+#include "shards/pubsub/reply_watch.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/backup/backup.h"
 #include "shards/replication/primary/repl_round.h"
@@ -337,10 +339,12 @@ static void event_loop_flush(struct shard *shard) {
     (void)repl_round_flush(shard, false);
     memory_limits_publish_change(shard);
     tracking_flush(shard);
+    reply_watch_poll(shard);
     outbox_notify(shard);
     writer_hold_delay_replies(shard);
-    conn_flush_all(&shard->host, event_loop_has_due_turn(shard) ||
-                                     (shard->outbox.outstanding != 0 && !shard->has_spun_for_replies));
+    bool expects_replies =
+        event_loop_has_due_turn(shard) || (shard->outbox.outstanding != 0 && !shard->has_spun_for_replies);
+    conn_flush_all(&shard->host, !receipt_begin_send(shard) && expects_replies);
     cold_budget_run(shard);
     migration_run(shard);
     if (UNLIKELY(shard->backup != NULL))
@@ -355,6 +359,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     txn_global_safepoint(shard);
     event_loop_poll(shard, may_sleep);
     event_loop_begin(shard);
+    receipt_end_send(shard);
     uint64_t begun = shard->ticks;
     event_loop_run_inbox(shard); /* I1 */
     event_loop_run_input(shard);

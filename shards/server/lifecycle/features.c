@@ -5,6 +5,9 @@
  * events. */
 #include "shards/server/lifecycle/features.h"
 #include "shards/execute/blocking/wake_index.h"
+#include "shards/pubsub/event_order.h"
+#include "shards/pubsub/receipt.h"
+#include "shards/pubsub/reply_watch.h"
 #include "shards/request/waiting/reply_limit.h"
 
 #include "core/base/mem.h"

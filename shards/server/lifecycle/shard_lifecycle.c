@@ -42,10 +42,10 @@ static void shard_on_db_replaced(void *ctx, int db) {
     linked_keys_note_replaced(ctx, db);
     migration_note_flush(ctx);
     const struct request *r = ((const struct shard *)ctx)->current;
-    if (r != NULL && r->command->id == COMMAND_SWAPDB)
-        return;
-    tracking_note_flush(ctx, shard_is_shard_only(ctx));
-    replication_note_flush(ctx, db);
+    bool is_swap = r != NULL && r->command->id == COMMAND_SWAPDB;
+    tracking_note_flush(ctx, !is_swap && shard_is_shard_only(ctx));
+    if (!is_swap)
+        replication_note_flush(ctx, db);
 }
 
 /* engine_ops.may_replay_differ: true if the command may read a key whose write was left out of the effects, so that

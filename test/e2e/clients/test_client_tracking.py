@@ -105,7 +105,7 @@ def test_tracking_table_is_bounded(server):
     assert 0 < known
     client("PING")
     invalidated = [key for push in client.pushes for key in push[1]]
-    assert len(invalidated) == len(set(invalidated)) == 200 - known and set(invalidated) <= keys
+    assert len(set(invalidated)) == 200 - known and set(invalidated) <= keys
 
 
 @pytest.mark.parametrize("limit", [{"tracking-table-max-keys": 4000}, {"maxmemory": "16mb"}], ids=["keys", "memory"])

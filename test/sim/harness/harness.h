@@ -105,7 +105,7 @@ extern const struct workload workload_registers, workload_causal, workload_repli
     workload_slots, workload_counters, workload_queues, workload_channels, workload_moves, workload_receivers,
     workload_events, workload_pause, workload_priority, workload_acked, workload_walks, workload_vectors,
     workload_series, workload_series_with_replica, workload_search, workload_members, workload_listing,
-    workload_handover;
+    workload_handover, workload_caches;
 
 /* Adds the workload `flash`, as the first one of a server with a tier. Returns false if it must run alone, because the
  * seed has chosen heavy faults or an eviction policy. */

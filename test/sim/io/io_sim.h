@@ -90,6 +90,10 @@ ssize_t io_sim_write(struct io_sim *sim, int fd, struct bytes data);
 /* Returns the bytes read, 0 at EOF, IO_SIM_NOTHING if the read would block, or IO_SIM_RESET. */
 ssize_t io_sim_read(struct io_sim *sim, int fd, void *to, size_t len);
 
+/* Reads all that the peer has sent, as if the network took no time, and appends it to `to`. */
+struct buf;
+void io_sim_read_sent(struct io_sim *sim, int fd, struct buf *to);
+
 /* Half-closes the connection, like shutdown(SHUT_WR). */
 void io_sim_shutdown(struct io_sim *sim, int fd);
 

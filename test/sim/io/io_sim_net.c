@@ -8,6 +8,7 @@
  *   I3  A connection is freed when both endpoints are closed. */
 #include "test/sim/io/io_sim_internal.h"
 
+#include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 
@@ -313,6 +314,17 @@ ssize_t io_sim_write(struct io_sim *sim, int fd, struct bytes data) {
 
 ssize_t io_sim_read(struct io_sim *sim, int fd, void *to, size_t len) {
     return io_sim_net__read(sim, get_end(sim, fd), to, len);
+}
+
+void io_sim_read_sent(struct io_sim *sim, int fd, struct buf *to) {
+    struct sim_pipe *channel = &get_end(sim, fd)->in;
+    LINK_FOR_EACH (struct sim_chunk, chunk, &channel->chunks, link)
+        chunk->arrives_ns = MIN_OF(chunk->arrives_ns, sim->now_ns);
+    for (ssize_t len; channel->bytes != 0; buf_commit(to, (size_t)len)) {
+        len = io_sim_read(sim, fd, buf_room(to, channel->bytes), channel->bytes);
+        if (len <= 0)
+            return;
+    }
 }
 
 void io_sim_shutdown(struct io_sim *sim, int fd) {
