@@ -113,6 +113,7 @@ conda_forge() {
 
 # The interoperability tests use Redis 7.0 as the oldest peer. Where the system's Redis is another version, Debian 12's packages
 # are unpacked into build/redis-7.0, from the system's mirror, without changing apt's configuration or state.
+# redis-cli and Debian's client libraries are always the system's own.
 oldest_redis() {
     [ "$mode" = test ] && [ ! -d build/redis-7.0 ] || return 0
     case $(redis-server --version) in *" v=7.0."*) return 0 ;; esac

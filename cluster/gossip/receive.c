@@ -6,6 +6,9 @@
  * gets only one. MEET is never sent after that, because it would undo CLUSTER FORGET and CLUSTER RESET.
  * The exception is a member that an election needs (fencing.c).
  *
+ * A replica does not follow a new ID that answers at its primary's address, as after CLUSTER RESET HARD, because that
+ * node's data is gone.
+ *
  * Unlike in Redis, any malformed packet closes its bus link, so that all parsers have one rule; unknown types are
  * ignored. A heartbeat from an earlier epoch, or from during its sender's election, changes no role or slots, because
  * packets overtake each other on the two bus links. The internal secret is not sent to Valkey, which reads that

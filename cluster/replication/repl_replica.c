@@ -1,5 +1,7 @@
 /* repl_replica.c: replies to PSYNC, keepalives and timeouts.
  *
+ * A streamed snapshot is sent from its start, so INFO shows its replica as send_bulk where Redis may show wait_bgsave.
+ *
  *   I1  a bare newline is never sent after the RDB file: the replica would count it in its offset.
  *   I2  a replica is never sent a command above its level.
  *   I3  owed_bytes is at most the unsent stream. */

@@ -1,7 +1,8 @@
 """The areas of `cmake/test.sh area NAME`. A test belongs to the area of each word in its path below test/.
 
 For example, `flash` selects unit/shards/storage/flash and e2e/flash, and `list` selects unit/core/value/list_test.c,
-compat/scripts/list.txt and e2e/types/test_lists.py. A final "s" is ignored.
+compat/scripts/list.txt and e2e/types/test_lists.py. A final "s" is ignored. So put a new test into the directory of its
+feature, or name it after the feature. The fuzz corpus and the injected bugs belong to no area.
 """
 
 import re

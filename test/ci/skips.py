@@ -1,4 +1,7 @@
-"""The skips that a test tier accepts. Any other skip is a failure, so a missing library cannot hide tests."""
+"""The skips that a test tier accepts. Any other skip is a failure, so a missing library cannot hide tests.
+
+C tests and the stages tools and applications may never skip. Plain pytest accepts any skip.
+"""
 
 import functools
 import re

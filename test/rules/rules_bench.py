@@ -8,7 +8,8 @@ import re
 PUBLISH = "bench/publish.py"
 MECHANISM_RESULTS = "docs/perf/mechanisms.json"
 GAIN_MIN = 1.03
-# Scripts that only a person runs, each with the reason.
+# Scripts that only a person runs, each with the reason. One that measures a single change is deleted afterwards, unless
+# its table joins docs/PERF.md.
 RUN_BY_HAND = {
     "bench/compare/faults.py": "times the faults of docs/guides/REPLICATION.md on any server; the tests check only the outcomes",
     "bench/loading/progress.py": "measures how long INFO waits during a load, which is too noisy for a test",

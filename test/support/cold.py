@@ -2,7 +2,9 @@
 
 A test that sets flash-dir or compression-enabled itself keeps its own setting. With --flash, a run fails if its servers
 have read nothing from flash, and a test fails if a shard has waited for the device unexpectedly
-(flash_unexpected_reads)."""
+(flash_unexpected_reads).
+
+These modes bypass the choice of what goes cold and what is evicted. generators/shape_round.py tests that choice."""
 
 import collections
 import contextlib

@@ -1,5 +1,7 @@
 """Shows that a command waits, without waiting for some time to see whether its reply comes.
 
+Call send_and_confirm, then has_no_reply. Finally release the command and check its reply.
+
 `observer` is another connection, which must be idle. Every shard has to answer it, so these functions do not work while
 a shard is stalled or runs a script.
 """

@@ -17,7 +17,8 @@ If it goes on by itself and loses writes, it must have logged that.
 A round without acks only measures losses and outages. operator_pairs.py compares them with those of Redis.
 
 bench/replication/operator_rounds.py keeps the files of a failed or excused round in build/operator-rounds/SEED. Start
-with round.log, which has the times of the steps and of the fault.
+with round.log, which has the times of the steps and of the fault. Those of a pair are in SEED-PLAY-basalt and
+SEED-PLAY-redis.
 """
 
 import collections

@@ -1,7 +1,8 @@
 /* cmd_client_kill.c: CLIENT KILL and CLIENT UNBLOCK.
  *
  * Every shard closes its matching connections, on its own thread because that touches sockets. If the caller
- * matches, it is closed after its reply.
+ * matches, it is closed after its reply. A socket closes in a later poll, so inside EXEC it can stay open until the
+ * transaction has ended, also that of a replication link.
  *
  * Connections move, so an ID does not name a shard, and both commands ask all shards. */
 #include "core/base/mem.h"

@@ -3,6 +3,7 @@
  * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
  * A replica's unapplied writes go with it. After a crash, recovery finds them in the AOF (replica_log.h).
  * For a warm restart without an AOF, the keys file has the position and the backlog (shards/storage/recovery/warm.h).
+ * Unlike in Redis, a file from SAVE or BGSAVE has no position, so a replica that starts from it needs a full sync.
  *
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.

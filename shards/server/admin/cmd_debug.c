@@ -50,7 +50,7 @@ static void debug_finish_ok(struct shard *shard, struct scatter_gather *gather, 
     resp_ok(out);
 }
 
-/* ---- SLEEP: blocks every shard, as it blocks all of Redis ---- */
+/* ---- SLEEP: blocks every shard, as it blocks all of Redis, but not the thread of the cluster bus ---- */
 
 static void debug_sleep_collect(struct shard *shard, const void *input, void *result) {
     (void)shard;

@@ -2,7 +2,7 @@
  *
  * Under everysec and no there is one marker per tick, ten a second at the default hz, so that a power loss drops little
  * more than the unsynced data. Under always there is one a second, only to bound recovery's search for incomplete
- * transactions.
+ * transactions. A change of appendfsync applies only from the next marker, which the next tick sends.
  *
  * Each marker also records the last epoch that is durable on all shards (`settled`). Only this record lets recovery
  * tell damage to fsynced writes from a torn tail. So when writes cease, one more marker follows as soon as the last is
