@@ -460,6 +460,7 @@ def test_a_script_without_keys_publishes_once_although_it_is_retried_twice(suspe
     subscribers = [client_on(s.server, shard) for shard in (0, 3)]
     for subscriber in subscribers:
         subscriber("SUBSCRIBE", "news")
+    stall.spare_publishers(s.server, s.beside)
     with s.waiting("EVAL", unique("return redis.call('publish', ARGV[1], 'hello')"), 0, "news"):
         admin.send("CONFIG", "SET", "slowlog-max-len", 9)
         stall.settle(s.beside)
