@@ -21,6 +21,7 @@ enum {
     SHARDS_SERIES_ONE_IN = 15,
     SHARDS_SEARCH_ONE_IN = 19,
     SHARDS_LISTING_ONE_IN = 31,
+    SHARDS_LIBRARY_ONE_IN = 29,
     SHARDS_ADMIN_ONE_IN = 7,
     SHARDS_NOISE_ONE_IN = 4,
     SHARDS_REPLICA_ONE_IN = 5,
@@ -95,6 +96,10 @@ static bool add_workloads(struct harness *h) {
     }
     if (h->seed % SHARDS_CACHES_ONE_IN == 18) { /* alone: it flushes */
         harness_add_workload(h, &workload_caches, 30);
+        return false;
+    }
+    if (h->seed % SHARDS_LIBRARY_ONE_IN == 8 && injected_bugs_current() == INJECTED_NOTHING) {
+        harness_add_traffic(h, &traffic_library, 15);
         return false;
     }
     if (has_vectors(h->seed))

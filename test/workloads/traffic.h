@@ -134,6 +134,9 @@ extern const struct traffic_workload traffic_causal, traffic_counters, traffic_r
     traffic_queues, traffic_queue_order, traffic_messages, traffic_registers, traffic_registers_calls,
     traffic_registers_multi, traffic_registers_types;
 
+/* Needs the function libraries for itself. */
+extern const struct traffic_workload traffic_library;
+
 /* They can share a server with each other. traffic_tracking uses database 9. */
 extern const struct traffic_workload traffic_sort, traffic_watch, traffic_tracking;
 
