@@ -252,6 +252,16 @@ int64_t io_stream_delivery_age_ms(const struct io *io, const struct io_stream *s
     return MAX_OF(info.tcpi_last_data_sent, info.tcpi_last_ack_recv);
 }
 
+int64_t io_stream_input_age_ms(const struct io *io, const struct io_stream *stream) {
+    struct tcp_info info;
+    struct timespec tick;
+    if (!io->ops->has_sockets ||
+        getsockopt(stream->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}) != 0)
+        return 0;
+    must(clock_getres(CLOCK_MONOTONIC_COARSE, &tick) == 0);
+    return MAX_OF((int64_t)info.tcpi_last_data_recv - (tick.tv_nsec + NS_PER_MS - 1) / NS_PER_MS, 0);
+}
+
 void io_stream_enable_nagle(struct io *io, const struct io_stream *stream) {
     if (io->ops->has_sockets)
         (void)setsockopt(stream->fd, IPPROTO_TCP, TCP_NODELAY, &(int){0}, sizeof(int));

@@ -89,6 +89,8 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
                                           const struct exec_block *how, unsigned part_count,
                                           const unsigned *key_part) {
     struct blocked_client *w = make(request, x->argc, how->argv ? how->argv : x->argv);
+    const struct blocking_conn *client = blocking_conn_find(request->to.conn);
+    w->arrived_ms = client != NULL ? client->arrived_ms : 0;
     w->timeout_ms = how->timeout_ms;
     w->retry_at_ms = how->retry_at_ms;
     w->is_null_array = how->is_null_array;

@@ -27,6 +27,7 @@
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
 
+enum { BLOCKING_LATE_MS = 4 };  /* the kernel does not resolve a shorter delay */
 enum { BLOCKING_RETRY_MS = 1 }; /* delay before trying again to unblock a claimed client */
 
 void blocking_init(struct blocking *blocking) {
@@ -234,6 +235,21 @@ enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id,
         return BLOCKED_CLIENT_RACE_LOST;
     return end_wait(shard, conn->blocked_client,
                     is_error ? BLOCKED_CLIENT_END_UNBLOCK_ERROR : BLOCKED_CLIENT_END_UNBLOCK_TIMEOUT);
+}
+
+/* A shard reads its input late if it was busy with a slow command. Only the kernel knows how late. Asking costs a system
+ * call, so a shard that has just routed another such command does not. A command that has waited in the connection's
+ * buffer takes its place now, as in Redis. */
+void blocking_note_arrival(struct shard *shard, struct conn *conn) {
+    struct blocking *blocking = shard->blocking;
+    if (shard->host.now_ms - blocking->routed_ms >= BLOCKING_LATE_MS && shard->server->shard_count > 1)
+        blocking->late_iteration = shard->iteration;
+    blocking->routed_ms = blocking_conn_get(conn)->arrived_ms = shard->host.now_ms;
+    if (blocking->late_iteration != shard->iteration || conn->input.query.len != 0)
+        return;
+    int64_t age_ms = io_stream_input_age_ms(shard->io, &conn->stream);
+    int64_t arrived_ms = io_fresh_ns(shard->io) / NS_PER_MS + 1 - age_ms;
+    blocking_conn_get(conn)->arrived_ms = MIN_OF(arrived_ms, shard->host.now_ms);
 }
 
 void blocking_conn_closing(struct conn *conn) {

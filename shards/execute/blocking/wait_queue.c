@@ -1,7 +1,8 @@
 /* wait_queue.c: one queue of entries per key with blocked clients.
  *
  *   I1  A wait_queue_key exists while its queue is not empty or it is about to be served.
- *   I2  Entries are in the order in which their commands found the key empty.
+ *   I2  Entries are in the order in which their commands arrived, and within a millisecond in the order in which they
+ *       found the key empty.
  *   I3  engine_ops.on_ready is set exactly while a client is blocked here; otherwise a write pays one comparison.
  *
  * No wake-up is lost. An entry is queued in the same step in which the key was found empty (for lent keys, when they
@@ -86,12 +87,21 @@ static bool is_move(const struct blocked_client *w) {
     return shard_set_count(&w->owners) == 1 && !w->is_any_key && !w->has_one_key;
 }
 
+/* Returns the list node before which the client belongs in the key's queue. */
+static struct link *find_place(struct wait_queue_key *key, const struct blocked_client *w) {
+    struct link *place = &key->entries;
+    while (place->prev != &key->entries &&
+           CONTAINER_OF(place->prev, struct wait_queue_entry, link)->part->client->arrived_ms > w->arrived_ms)
+        place = place->prev;
+    return place;
+}
+
 void wait_queue_enqueue(struct shard *shard, struct blocked_client_part *part) {
     for (unsigned i = 0; i < part->entry_count; i++) {
         struct wait_queue_entry *entry = &part->entries[i];
         entry->key = get_key(shard, part->client->request.db, entry->name, entry->hash);
         entry->seen = entry->key->events;
-        link_push_back(&entry->key->entries, &entry->link); /* I2 */
+        link_insert_before(&entry->link, find_place(entry->key, part->client)); /* I2 */
         entry->key->count++;
         entry->key->shared_count += !part->client->has_one_key;
         entry->key->move_count += is_move(part->client);

@@ -41,6 +41,7 @@
 
 #include "net/conn_user.h"
 #include "shards/cluster/migration/migration.h"
+#include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wake_index.h"
 #include "shards/execute/scripts/script_busy.h"
 #include "shards/execute/scripts/scripting.h"
@@ -433,8 +434,10 @@ ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, str
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
                        const struct conn_request *parsed) {
     if (UNLIKELY(r->command->flags & CMD_BLOCKING) && !(r->flags & REQUEST_FROM_PRIMARY) &&
-        route_wait_holds_later(r))
+        route_wait_holds_later(r)) {
+        blocking_note_arrival(shard, conn);
         wake_index_add(shard, conn, r);
+    }
     bool uses_clock = route_wait_uses_clock(conn, r);
     switch (r->command->scope) {
     case SCOPE_KEY:

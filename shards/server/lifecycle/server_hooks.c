@@ -3,6 +3,7 @@
 
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
+#include "net/conn_read.h"
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/migration/migration.h"
 #include "shards/execute/acl/acl_enforce.h"
@@ -128,6 +129,13 @@ static void server_conn_reset(struct conn *conn) {
     server_conn_stop_pushes(conn);
 }
 
+/* The connection may stay open to send its last replies, but no longer counts as a subscriber. */
+static void server_conn_abandoned(struct conn *conn) {
+    blocking_conn_closing(conn);
+    if (conn_is_finished(conn))
+        server_conn_stop_pushes(conn);
+}
+
 static void server_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
@@ -187,7 +195,7 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.assert_own_thread = server_assert_own_thread;
     shard->host.on_gone = server_conn_gone;
     shard->host.on_closing = server_conn_closing;
-    shard->host.on_abandoned = blocking_conn_closing;
+    shard->host.on_abandoned = server_conn_abandoned;
     shard->host.on_reset = server_conn_reset;
     shard->host.get_features = server_conn_features;
     shard->host.on_monitor = monitor_set_enabled;

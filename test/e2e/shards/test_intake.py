@@ -3,12 +3,14 @@
 The shard of the first client is stalled, so its input stays unread for as long as the test wants.
 """
 
+import socket
+
 import pytest
 from support import stall
 from support.matrix import BACKENDS
 from support.placement import client_on, keys_of
 from support.resp import encode, split_line
-from support.wait import wait_for_blocked
+from support.wait import let_time_pass, wait_for_blocked
 
 SHARDS = 3
 LATE, PROMPT = 1, 2  # the shards of the first client and of the second
@@ -92,6 +94,26 @@ def test_a_later_pop_does_not_take_the_job_of_a_worker(race):
     race.observer("BLPOP", OTHER, 0.001)
     assert race.run(race.sends(f"BLPOP {KEY} 0"), f"LPUSH {KEY} job", f"LPOP {KEY}") == [1, None]
     assert race.first.reply() == [KEY.encode(), b"job"]
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["late first", "late second"])
+def test_workers_are_served_in_the_order_of_their_arrival(race, order):
+    workers = [race.first, race.second][::order]
+    with stall.stalled(race.server, LATE):
+        for worker in workers:
+            worker.send("BLPOP", KEY, 0)
+            stall.settle(race.observer)
+            let_time_pass(0.03, "the kernel's clock of arrivals is coarse")
+    race.observer("RPUSH", KEY, "first", "second")
+    assert [worker.reply()[1] for worker in workers] == [b"first", b"second"]
+
+
+def test_a_subscriber_that_has_left_is_not_counted_while_its_messages_are_unsent(race):
+    race.first.send("SUBSCRIBE", "news")
+    race.first.read()
+    race.second("PUBLISH", "news", b"x" * (20 << 20))
+    race.first.sock.shutdown(socket.SHUT_WR)
+    assert race.second("PUBLISH", "news", "hello") == 0
 
 
 def test_input_that_arrives_during_a_wait_waits_for_what_came_before_it(race):
