@@ -96,7 +96,7 @@ bool mem_is_foreign(const void *block);
 /* ---- counting ----
  *
  * Requests and replies in transit, the buffers of the AOF, replicas and snapshots, and the Lua interpreters must not
- * cause eviction. They are allocated uncounted. test/rules/rules_structure.py lists the files that may use this
+ * cause eviction. They are allocated uncounted. test/rules/rules_names.py lists the files that may use this
  * section. A block stays counted or uncounted when it is resized or moved. A thread without a heap counts nothing. */
 
 /* Like the functions without the suffix, but a new block is not counted. mem_realloc_uncounted differs from mem_realloc

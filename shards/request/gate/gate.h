@@ -144,7 +144,7 @@ bool gate_needs_snapshots(const struct config *config);
 
 /* ---- single reasons ----
  *
- * Only for the feature that sets the reason, and for reports such as INFO. test/rules/rules_gate.py lists the
+ * Only for the feature that sets the reason, and for reports such as INFO. test/rules/rules_names.py lists the
  * callers. */
 
 /* True if a reason marked F, C or N is closed, even if the configuration ignores it. */
