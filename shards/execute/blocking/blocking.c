@@ -237,9 +237,9 @@ enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id,
                     is_error ? BLOCKED_CLIENT_END_UNBLOCK_ERROR : BLOCKED_CLIENT_END_UNBLOCK_TIMEOUT);
 }
 
-/* A shard reads its input late if it was busy with a slow command. Only the kernel knows how late. Asking costs a system
- * call, so a shard that has just routed another such command does not. A command that has waited in the connection's
- * buffer takes its place now, as in Redis. */
+/* A shard reads its input late if it was busy with a slow command. Only the kernel knows how late. Asking costs a
+ * system call, so a shard that has just routed another such command does not. A command that has waited in the
+ * connection's buffer takes its place now, as in Redis. */
 void blocking_note_arrival(struct shard *shard, struct conn *conn) {
     struct blocking *blocking = shard->blocking;
     if (shard->host.now_ms - blocking->routed_ms >= BLOCKING_LATE_MS && shard->server->shard_count > 1)
