@@ -15,7 +15,8 @@
  *
  * Unlike in RedisJSON 8.8:
  *
- *   - Errors for invalid JSON and paths have other words. An invalid path among several is an error, not left out.
+ *   - Errors for invalid JSON and paths have other words. An invalid path among several, or one that is not UTF-8, is
+ *     an error, not left out.
  *   - Doubles are parsed and printed exactly, also in an array whose numbers would all fit a narrower type. One in a
  *     thousand has a digit more than needed. FPHA stores the shortest decimal that identifies the rounded number.
  *   - Several paths of GET, and members under FORMAT EXPAND, keep their order. FORMAT BSON and DEBUG DEFRAG_INFO are
