@@ -308,8 +308,8 @@ static void cover_add_edges(struct cover *cover) {
     }
 }
 
-unsigned geohash_cover(const struct geohash_shape *shape,
-                       struct geohash_range ranges_out[GEOHASH_RANGES_MAX]) {
+unsigned geohash_cover(const struct geohash_shape *shape, struct geohash_range ranges_out[GEOHASH_RANGES_MAX],
+                       unsigned *edge_count_out) {
     static const struct {
         int columns;
         int rows;
@@ -330,7 +330,9 @@ unsigned geohash_cover(const struct geohash_shape *shape,
         if (!may_skip || !is_outside)
             cover_add(&cover, neighbour(centre, columns, rows));
     }
+    unsigned usual_count = cover.count;
     cover_add_edges(&cover);
+    *edge_count_out = cover.count - usual_count;
     for (unsigned i = 0; i < cover.count; i++)
         ranges_out[i] = cell_range(cover.cells[i]);
 #if BASALT_HOSTILE

@@ -72,9 +72,10 @@ struct geohash_shape geohash_polygon(const struct geohash_point *vertices, size_
 bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point point, double *distance_out);
 
 /* Computes up to GEOHASH_RANGES_MAX ranges that cover the shape and returns their number. They may include points
- * outside it. Order: centre, north, south, east, west, corners, edges of the grid. */
-unsigned geohash_cover(const struct geohash_shape *shape,
-                       struct geohash_range ranges_out[GEOHASH_RANGES_MAX]);
+ * outside it. Order: centre, north, south, east, west, corners, edges of the grid. Redis searches all but the last
+ * *edge_count_out. */
+unsigned geohash_cover(const struct geohash_shape *shape, struct geohash_range ranges_out[GEOHASH_RANGES_MAX],
+                       unsigned *edge_count_out);
 
 /* Like geohash_cover, for a circle and for hashes from geohash_encode_in_grid. The ranges are in any order. Unlike
  * Redis's choice of cells, which geohash_cover follows, they miss no point near a pole or the antimeridian. */

@@ -58,6 +58,7 @@ struct geo_point {
 struct geo_list {
     struct DYNARRAY(struct geo_point) points;
     struct buf names;
+    bool has_edge_points; /* some come from cells that Redis does not search */
 };
 
 /* ---- arguments ---- */
@@ -256,14 +257,17 @@ static void list_add(struct geo_list *list, struct geo_point *point, struct byte
     DYNARRAY_PUSH(&list->points, *point);
 }
 
-/* Collects up to `max` members that lie inside the shape. Ends early if the command must stop. */
+/* Collects up to `max` members that lie inside the shape. Ends early if the command must stop. A replayed command
+ * stored what it found without the edges of the grid, so it finds no more. */
 static void search(struct exec *x, const struct geo_query *q, size_t max, struct geo_list *list) {
     struct geohash_range ranges[GEOHASH_RANGES_MAX];
     struct geohash_shape shape = q->shape; /* in metres */
     shape.radius *= q->metres;
     shape.width *= q->metres;
     shape.height *= q->metres;
-    unsigned count = geohash_cover(&shape, ranges);
+    unsigned edge_count, usual_count = geohash_cover(&shape, ranges, &edge_count);
+    usual_count -= edge_count;
+    unsigned count = usual_count + (exec_is_replay(x) ? 0 : edge_count);
     for (unsigned i = 0; i < count && list->points.count < max; i++) {
         struct rank_probe from = {.side = RANK_BEFORE_SCORE, .score = (double)ranges[i].from};
         struct zset_iter it;
@@ -272,8 +276,10 @@ static void search(struct exec *x, const struct geo_query *q, size_t max, struct
             if (!exec_spend(x, CMD_ELEMENT_WORK + VERTEX_WORK * (int64_t)shape.vertex_count))
                 return;
             struct geo_point point = {.coords = cmd_geo_decode(it.score), .score = it.score};
-            if (geohash_is_inside(&shape, point.coords, &point.distance))
-                list_add(list, &point, it.name);
+            if (!geohash_is_inside(&shape, point.coords, &point.distance))
+                continue;
+            list_add(list, &point, it.name);
+            list->has_edge_points |= i >= usual_count;
         }
     }
 }
@@ -313,9 +319,11 @@ static void reply_points(struct exec *x, const struct geo_query *q, const struct
 }
 
 /* True if any replica would store the same members; see cmd_effect_store. That is not so if COUNT has chosen by the
- * unspecified order of the search: with ANY, or between equal distances. */
+ * unspecified order of the search: with ANY, or between equal distances. Nor is it with points at the edges. */
 static bool is_reproducible(const struct geo_query *q, const struct geo_list *list, size_t count) {
     const struct geo_point *points = list->points.items;
+    if (list->has_edge_points)
+        return false;
     if (q->is_any)
         return count < (uint64_t)q->count;
     return count == list->points.count || points[count - 1].distance != points[count].distance;

@@ -67,7 +67,7 @@ Test(geohash, cover_contains_every_point_in_shape) {
                                       .width = extent * 2,
                                       .height = rng_unit(&rng) * extent * 2};
         struct geohash_range ranges[GEOHASH_RANGES_MAX];
-        unsigned count = geohash_cover(&shape, ranges);
+        unsigned edge_count, count = geohash_cover(&shape, ranges, &edge_count);
         geohash_check(&shape, ranges, count);
         for (int j = 0; j < 50; j++) {
             double degrees = extent / 111000 * 1.5;
@@ -89,7 +89,7 @@ Test(geohash, cover_cells_are_distinct) {
     for (int i = 0; i < 10000; i++) {
         struct geohash_shape shape = {.centre = random_point(&rng), .radius = pow(10, rng_unit(&rng) * 8)};
         struct geohash_range ranges[GEOHASH_RANGES_MAX];
-        unsigned count = geohash_cover(&shape, ranges);
+        unsigned edge_count, count = geohash_cover(&shape, ranges, &edge_count);
         geohash_check(&shape, ranges, count);
     }
 }
