@@ -514,7 +514,7 @@ static bool check_setid(struct exec *x, const struct stream *s, const struct set
 }
 
 /* Lowers each group's entries_read to the stream's entries_added. Servers before Redis 8.12 do not, so each change has
- * an effect of its own. */
+ * an effect of its own, and the replay of Basalt's XSETID changes no group. */
 static void clamp_groups(struct key_view *kv) {
     const struct stream *s = cmd_stream(kv);
     uint64_t changes = *effect_dirty_counter(kv);
@@ -552,7 +552,7 @@ void cmd_xsetid(struct exec *x) {
     cmd_stream_changed(&kv);
     kv.is_metadata_only = true;
     effect_put_verbatim(&kv);
-    if (is_lowered) {
+    if (is_lowered && !exec_is_basalt_effect(x)) {
         clamp_groups(&kv);
         cmd_stream_changed(&kv);
     }

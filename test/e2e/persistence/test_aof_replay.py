@@ -64,6 +64,18 @@ def test_a_duplicate_xadd_stays_a_duplicate_after_its_window(new_server):
     assert [entry[0] for entry in server.start().client().do("XRANGE s - +")] == [b"1-0", b"2-0"]
 
 
+def test_a_logged_xsetid_changes_no_group(new_server):
+    """In the AOF of 0.3 it has left the group's counter above the stream's. Now a separate effect lowers the counter."""
+    server = new_server(shards=1, args=AOF)
+    fill = ["XADD {0} 1 f v", "XADD {0} 2 f v", "XGROUP CREATE {0} g 2 ENTRIESREAD 2", "XDEL {0} 1"]
+    server.client().pipeline(*(line.format(key) for key in ("old", "new") for line in fill),
+                             "XSETID old 2 ENTRIESADDED 2", "XSETID new 2 ENTRIESADDED 1")
+    server.terminate()
+    replace_effect(server, "XSETID old 2 ENTRIESADDED 2", "XSETID old 2 ENTRIESADDED 1")
+    groups = server.start().client().pipeline("XINFO GROUPS old", "XINFO GROUPS new")
+    assert [group[group.index(b"entries-read") + 1] for group, in groups] == [2, 1]
+
+
 def test_commands_after_the_preamble_of_a_base_are_replayed(stopped):
     """Redis 7 adopts the single AOF of an older version as its base, and adds an empty incremental file."""
     directory = stopped.data_dir / "appendonlydir"
