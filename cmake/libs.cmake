@@ -75,7 +75,7 @@ target_link_libraries(lib_lua INTERFACE ${CJSON_ARCHIVE} ${LUA_ARCHIVE} m)
 foreach(symbol luaO_str2num luaO_tostring lua_pushinteger lua_next luaL_checkinteger luaL_optinteger luaS_hash
                luaT_trybinTM luaT_trybinassocTM luaT_callorderTM luaT_callorderiTM luaT_callTMres luaT_gettm
                luaT_tryconcatTM luaO_pushvfstring lua_getallocf strbuf_new strbuf_free
-               luaK_exp2val luaK_fixline luaF_newtbcupval luaD_pcall luaH_finishset strcoll)
+               luaK_exp2val luaK_fixline luaK_storevar luaF_newtbcupval luaD_pcall luaH_finishset strcoll)
     target_link_options(lib_lua INTERFACE -Wl,--wrap=${symbol},--undefined=__wrap_${symbol})
 endforeach()
 

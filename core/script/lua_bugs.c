@@ -38,36 +38,12 @@
 #include "core/base/attr.h"
 #include "core/script/lua_internals.h"
 #include "core/script/lua_translate.h"
+#include "core/script/script_variables.h"
 
 #include <lauxlib.h>
 #include <stddef.h>
 
 /* ---- the compiler ---- */
-
-/* The start of Lua's LexState. */
-struct lua_lexer_head {
-    int character;
-    int line;
-    int previous_line;
-    struct {
-        int kind; /* for a token of one character, that character */
-        lua_Number number;
-    } token;
-};
-
-/* The start of Lua's FuncState. */
-struct lua_compiler_head {
-    void *prototype;
-    void *outer;
-    struct lua_lexer_head *lexer;
-};
-
-/* The start of Lua's expdesc. */
-struct lua_expression_head {
-    int kind;
-};
-
-enum { EXPRESSION_COMPARISON = 16 };
 
 void luaX_next(struct lua_lexer_head *lexer);
 int luaK_exp2anyreg(struct lua_compiler_head *compiler, struct lua_expression_head *expression);
@@ -108,10 +84,12 @@ LUA_WRAP(luaD_pcall, int, lua_bugs_protected_call, lua_State *, void (*)(lua_Sta
          ptrdiff_t, ptrdiff_t);
 
 /* Only the userdata of a luaL_Buffer is closed. The fourth value of a generic `for` is ignored, as in Lua 5.1, so no
- * script code runs as __close. */
+ * script code runs as __close. A table comes here before an assignment to it (script_variables.c). */
 ATTR_USED void lua_bugs_mark_to_close(lua_State *L, struct lua_value *slot) {
     if ((slot->tag & TAG_TYPE_MASK) == LUA_TUSERDATA)
         lua_bugs_mark_to_close_real(L, slot);
+    else
+        script_variables_note_assignment(L, slot);
 }
 
 /* Only the collector passes no `ctx`, with a finalizer and its object on top of the stack. A call of the finalizer

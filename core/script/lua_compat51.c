@@ -14,6 +14,7 @@
 #include "core/script/lib.h"
 #include "core/script/lua_readonly.h"
 #include "core/script/lua_translate.h"
+#include "core/script/script_variables.h"
 
 #include <lauxlib.h>
 #include <math.h>
@@ -216,6 +217,7 @@ static void table_check(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     if (lua_readonly_unwrap(L, 1))
         lua_readonly_raise(L);
+    script_variables_note_write(L, 1);
 }
 
 static lua_Integer list_length(lua_State *L) {
@@ -343,6 +345,7 @@ static int table_sort(lua_State *L) {
     if (!lua_isnoneornil(L, 2))
         luaL_checktype(L, 2, LUA_TFUNCTION);
     lua_settop(L, 2);
+    script_variables_note_write(L, 1);
     if (lua_isnil(L, 2) ? !sort_is_short(L) : lua_iscfunction(L, 2))
         lua_pushcclosure(L, sort_compare, 1);
     if (!lua_getmetatable(L, 1))

@@ -33,7 +33,7 @@ struct lua_table_head {
     void *next;
     uint8_t type;
     uint8_t marks;
-    uint8_t flags;
+    uint8_t flags; /* Lua uses all but TABLE_SPARE_FLAG, which is clear in a new table */
     uint8_t log2_nodes;
     uint32_t array_limit; /* only a hint of the size; see luaH_realasize */
     void *array;          /* of struct lua_value */
@@ -42,7 +42,7 @@ struct lua_table_head {
     void *metatable;
 };
 
-enum { TABLE_NODE_BYTES = 24 };
+enum { TABLE_NODE_BYTES = 24, TABLE_SPARE_FLAG = 1 << 6 };
 
 /* The start of an upvalue of a Lua function. */
 struct lua_upvalue_head {
@@ -58,6 +58,47 @@ struct lua_state_head {
     uint8_t flags[4];
     uint16_t call_count;
     struct lua_value *top; /* the first free slot */
+};
+
+/* The start of Lua's LexState. */
+struct lua_lexer_head {
+    int character;
+    int line;
+    int previous_line;
+    struct {
+        int kind; /* for a token of one character, that character */
+        lua_Number number;
+    } token, next_token;
+    void *compiler;
+    lua_State *L;
+};
+
+/* The start of Lua's FuncState. */
+struct lua_compiler_head {
+    void *prototype;
+    void *outer;
+    struct lua_lexer_head *lexer;
+};
+
+/* The start of Lua's expdesc. */
+struct lua_expression_head {
+    int kind;
+    union {
+        lua_Number number;
+        int place; /* a register */
+        struct {
+            short key;
+            uint8_t table; /* a register, or with EXPRESSION_UPVALUE_FIELD an upvalue */
+        } field;
+    } as;
+};
+
+/* The kinds from FIRST_FIELD to LAST_FIELD index a table. */
+enum {
+    EXPRESSION_FIRST_FIELD = 12,
+    EXPRESSION_UPVALUE_FIELD = 13,
+    EXPRESSION_LAST_FIELD = 15,
+    EXPRESSION_COMPARISON = 16
 };
 
 /* A stack's block has this many slots beyond its size. */

@@ -12,6 +12,7 @@
 #include "core/script/lib.h"
 #include "core/script/lua_bugs.h"
 #include "core/script/lua_internals.h"
+#include "core/script/script_variables.h"
 
 #include <lauxlib.h>
 
@@ -113,6 +114,7 @@ int lua_readonly_raise(lua_State *L) {
 
 /* A missing argument is reported before a write to a view. */
 static int readonly_rawset(lua_State *L) {
+    script_variables_note_write(L, 1);
     return lua_gettop(L) >= 3 && lua_readonly_unwrap(L, 1) ? lua_readonly_raise(L) : lib_call_wrapped(L);
 }
 
@@ -150,6 +152,7 @@ static int readonly_setmetatable(lua_State *L) {
         return lua_readonly_raise(L);
     if (!lua_istable(L, 1))
         return lib_call_wrapped(L);
+    script_variables_note_write(L, 1);
     lua_bugs_prepare_setmetatable(L, 1);
     return is_removal ? lib_call_wrapped(L) : readonly_set_without_finalizer(L);
 }
@@ -174,6 +177,7 @@ void lua_readonly_check(lua_State *L) {
     lua_newtable(L);
     const struct lua_table_head *t = lua_topointer(L, -1);
     must((t->type & 15) == LUA_TTABLE);
+    must((t->flags & TABLE_SPARE_FLAG) == 0);
     const void *none = lua_readonly_hash_part(L, -1);
     must(none == lua_readonly_hash_part(L, -2));
     lua_pushboolean(L, 1);

@@ -344,6 +344,7 @@ bool script_library_run(struct script_vm *vm, struct script_run *run, struct byt
     must(!vm->run && !vm->loading);
     *library_out = (struct script_library){0};
     library_show_globals(L, true);
+    script_variables_watch(L);
     vm->is_limited = true;
     bool is_fine = lua_translate_compile(L, code, "@user_function") == 0;
     vm->is_limited = false;

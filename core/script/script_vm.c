@@ -118,6 +118,7 @@ static int vm_on_error(lua_State *L) {
         lua_settop(L, 1);
     }
     if (has_location) {
+        script_variables_note_write(L, 1);
         lua_pushstring(L, at.source);
         lua_setfield(L, 1, "source");
         lua_pushinteger(L, at.currentline);
@@ -302,12 +303,8 @@ static void vm_take_settings(struct script_vm *vm, struct buf *own_out) {
     lib_cjson_set_settings(vm->L, &vm->settings);
 }
 
-static bool vm_has_changed_variables(const struct script_run *run) {
-    return run->image != NULL && !script_variables_are_unchanged(run->image);
-}
-
 static void vm_find_changes(struct script_vm *vm, struct script_run *run) {
-    run->has_changed_variables = vm_has_changed_variables(run);
+    run->has_changed_variables = run->image != NULL && !script_variables_end_call(run->image);
     vm_take_settings(vm, &run->new_settings);
     bool has_changed = run->has_changed_variables || run->new_settings.len != 0;
     if (UNLIKELY(has_changed) && run->is_attempt && run->stop == SCRIPT_RUNNING)
@@ -346,7 +343,8 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
     must(thread != NULL);
     void *ctx;
     if (vm->used_bytes > vm->limit_bytes / 4 || lib_get_allocator_real(vm->L, &ctx) != vm_allocate ||
-        lua_gc(vm->L, LUA_GCISRUNNING) != 1 || vm_has_changed_variables(vm->run))
+        lua_gc(vm->L, LUA_GCISRUNNING) != 1 ||
+        (vm->run->image != NULL && !script_variables_are_untouched(vm->run->image)))
         return NULL;
     script_lua_leave(vm);
     lua_rawgeti(vm->L, LUA_REGISTRYINDEX, vm->globals);

@@ -83,7 +83,7 @@ struct script_run {
     bool has_written; /* set by the host after a write command */
     bool is_due;      /* set by the host after slow commands: call must_stop now */
     enum script_stop stop;
-    const struct script_variables *image; /* what `variables` names */
+    struct script_variables *image; /* what `variables` names */
     bool has_changed_variables;
     struct buf
         new_settings; /* given to the caller if the run has changed them; else empty. The VM does not keep them. */
@@ -146,7 +146,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
                    const struct bytes *keys, int arg_count, const struct bytes *args);
 
 /* From inside host.call: makes the VM free for other runs, and gives what script_vm_resume needs. Returns NULL if that
- * is not possible, because the run has changed the variables, the VM holds much memory, or Lua is in the middle of a
+ * is not possible, because the run has written to the variables, the VM holds much memory, or Lua is in the middle of a
  * collection or a pinned call (lua_stack.h). */
 struct script_thread *script_vm_suspend(struct script_vm *vm);
 

@@ -7,6 +7,7 @@ from support import stall
 from support.cluster import create_cluster
 from support.counts import counting
 from support.placement import client_on, keys_of
+from support.resp import Error
 from support.server import Server
 from support.wait import wait_for_info
 
@@ -24,6 +25,11 @@ COUNTERS = {
     "rawset": ("local t = {}", "rawset(t, 'n', (t.n or 0) + 1) return t.n"),
     "metatable": ("local t = {}", "setmetatable(t, {__index = {n = (t.n or 0) + 1}}) return t.n"),
     "newindex": ("local t = {}", "setmetatable({}, {__newindex = t}).n = (t.n or 0) + 1 return t.n"),
+    "sort": ("local t = {} for i = 1, 16 do t[i] = i end",
+             "local n = t[1] table.sort(t, function(a, b) return (a - n - 1) % 16 < (b - n - 1) % 16 end) return n"),
+    "direct": ("local t = {n = 0}", "t.n = t.n < 0 and 0 or t.n + 1 return t.n"),
+    "multiple": ("local t, u = {n = 0}, {0}", "local own = {} t.n, own.n, u[1] = unpack{t.n + 1, 0, 0} return t.n"),
+    "loadstring": ("local t = {0}", "loadstring('local t = ... t[1] = t[1] + 1')(t) return t[1]"),
     "factory": ("local count = (function(n) return function() n = n + 1 return n end end)(0)", "return count()"),
     "iterator": ("local each = ('x'):rep(99):gmatch('()x')", "return each()"),
     "coroutine": ("local co", "co = co or coroutine.wrap(function() for i = 1, 99 do coroutine.yield(i) end end) return co()"),
@@ -100,6 +106,30 @@ def test_a_library_with_helpers_and_constants_stops_no_shard(sharded):
     with counting(client) as counted:
         assert {client("FCALL", "f", 1, key, *KEYS) for key in KEYS * 2} == {b"p[4,30,1000]"}
     assert counted.global_stops == 0
+
+
+@pytest.mark.parametrize("write", ["", "SMALL.n = SMALL.n or 0"])
+def test_large_constants_and_a_write_that_changes_nothing_stop_no_shard(sharded, write):
+    client = sharded.client()
+    load(client, "local LARGE, SMALL = {}, {n = 1} for i = 1, 300000 do LARGE[i] = i end", write + " return LARGE[7]")
+    with counting(client) as counted:
+        assert call_on_each_shard(client) + call_on_each_shard(client) == [7] * 2 * SHARDS
+    assert counted.global_stops == 0
+
+
+def test_a_table_is_still_watched_after_a_write_that_changed_nothing(sharded):
+    client = sharded.client()
+    load(client, "local t = {} t[1] = false", "t[1] = t[1] or #args > 0 return t[1]")
+    assert call_on_each_shard(client) == [None] * SHARDS
+    client("FCALL", "f", 1, KEYS[0], "set")
+    assert call_on_each_shard(client) == [1] * SHARDS
+
+
+def test_an_uncaught_error_leaves_its_line_in_the_table(sharded):
+    client = sharded.client()
+    load(client, "local failure = {err = 'no'}", "if args[1] then error(failure) end return failure.line")
+    assert isinstance(client.pipeline(("FCALL", "f", 1, KEYS[0], "fail"))[0], Error)
+    assert call_on_each_shard(client) == [3] * SHARDS
 
 
 def test_variables_start_again_only_with_their_library(new_server):
