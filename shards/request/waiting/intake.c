@@ -54,17 +54,8 @@ void intake_init(struct shard *shard) {
     struct intake *intake = shard->intake;
     intake->shard = shard;
     intake->pass = 1;
-    intake->limits[INTAKE_ANNOUNCER] = intake->limits[INTAKE_OTHER] = UINT64_MAX;
     intake->watcher = (struct io_sleep_watcher){intake_on_sleep, intake_on_wake};
     link_init_head(&intake->debts);
-}
-
-void intake__begin_pass(struct shard *shard) {
-    struct intake *intake = shard->intake;
-    if (intake->passes_left == 0)
-        intake->passes_left = INTAKE_WATCHED_PASSES;
-    intake_raise_pass(intake);
-    io_watch_sleep(shard->io, &intake->watcher);
 }
 
 /* ---- debts ---- */
@@ -95,25 +86,33 @@ static bool intake_review_debt(struct intake_conn *c) {
     return conn->host->now_ms >= c->debt_deadline_ms;
 }
 
-static void intake_review_debts(struct intake *intake) {
+static void intake_set_limits(struct intake *intake) {
     uint64_t *limits = intake->limits;
     limits[INTAKE_ANNOUNCER] = limits[INTAKE_OTHER] = UINT64_MAX;
-    LINK_FOR_EACH_SAFE (struct intake_conn, c, &intake->debts, debt_link) {
-        if (intake_review_debt(c)) {
-            link_remove(&c->debt_link);
-            continue;
-        }
+    LINK_FOR_EACH (const struct intake_conn, c, &intake->debts, debt_link) {
         limits[INTAKE_OTHER] = MIN_OF(limits[INTAKE_OTHER], c->debt_pass - 1);
         if (intake_is_subscribing(c) || !intake_is_waiting_in(c, INTAKE_ANNOUNCER))
             limits[INTAKE_ANNOUNCER] = MIN_OF(limits[INTAKE_ANNOUNCER], c->debt_pass - 1);
     }
 }
 
+void intake__begin_pass(struct shard *shard) {
+    struct intake *intake = shard->intake;
+    if (intake->passes_left == 0)
+        intake->passes_left = INTAKE_WATCHED_PASSES;
+    intake_set_limits(intake); /* that of an ended debt would hide the sleep */
+    intake_raise_pass(intake);
+    io_watch_sleep(shard->io, &intake->watcher);
+}
+
 void intake__end_pass(struct shard *shard) {
     struct intake *intake = shard->intake;
-    intake_review_debts(intake);
+    LINK_FOR_EACH_SAFE (struct intake_conn, c, &intake->debts, debt_link)
+        if (intake_review_debt(c))
+            link_remove(&c->debt_link);
     if (intake->passes_left == 0)
         return;
+    intake_set_limits(intake);
     uint64_t pass = atomic_load_explicit(&intake->pass, memory_order_relaxed);
     /* The input of a stream that has just begun to receive is left to the next pass. */
     intake->received = io_has_new_receiver(shard->io) ? pass - 1 : pass;

@@ -64,7 +64,7 @@ struct intake {
     alignas(CACHE_LINE_BYTES) struct shard *shard;
     unsigned passes_left;          /* until the watch ends; 0: the shard does not publish */
     uint64_t received;             /* what `done` would be without debts */
-    uint64_t limits[INTAKE_RANKS]; /* what the debts allow `done` to be, as of the end of the last pass */
+    uint64_t limits[INTAKE_RANKS]; /* what the debts allowed `done` to be when a pass began or ended */
     struct link debts;             /* oldest first */
     struct io_sleep_watcher watcher;
 };

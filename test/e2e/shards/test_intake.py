@@ -141,5 +141,17 @@ def test_a_shard_without_input_is_not_waited_for(race):
         assert race.second("PUBLISH", "news", "hello") == 0
 
 
+def test_a_shard_whose_worker_has_blocked_late_is_not_waited_for(race):
+    """BLPOP waits for the reply to WATCH. Stalling the sleeping shard keeps its next tick from ending a wait."""
+    send(race.first, [f"WATCH {OTHER}", f"BLPOP {KEY} 0"])
+    race.first.reply()
+    stall.wait_until_idle(race.server)
+    race.second.send("PUBLISH", "news", "hello")
+    stall.settle(race.observer)
+    stall.wait_until_idle(race.server)
+    with stall.stalled(race.server, LATE):
+        assert race.second.reply() == 0
+
+
 def test_a_subscription_behind_a_command_that_never_ends_does_not_stop_publishers(race):
     assert race.run(race.sends("SET k v", "WAIT 1 0", "SUBSCRIBE news"), "PUBLISH news hello") == [0]
