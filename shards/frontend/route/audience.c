@@ -4,6 +4,7 @@
 #include "core/command/command_id.h"
 #include "core/command/command_names.h"
 #include "core/config/sections/monitoring.h"
+#include "shards/execute/blocking/wake_index.h"
 #include "shards/execute/txn/multi.h"
 #include "shards/frontend/route/prefetch.h"
 #include "shards/frontend/route/route.h"
@@ -31,17 +32,6 @@ void audience_configure(const struct shard *shard) {
         atomic_fetch_and(&shard->server->audience->kinds, ~(unsigned)AUDIENCE_EVENTS);
 }
 
-/* True if the write may give a key something that a blocked client waits for. */
-static bool audience_may_fill_key(const struct command *command) {
-    if (command->flags & CMD_BLOCKING) /* only those that move what they pop */
-        return (command->flags & CMD_DENYOOM) != 0;
-    if (command->scope == SCOPE_ALL) /* such as SWAPDB */
-        return true;
-    if (command->group == GROUP_GENERIC) /* those that copy or create a value */
-        return (command->keys[0].flags & KEY_ACCESS) || (command->flags & CMD_DENYOOM);
-    return command->group == GROUP_LIST || command->group == GROUP_ZSET || command->group == GROUP_GEO;
-}
-
 static bool audience_is_always_there(const struct command *command) {
     if (command_queries_all_shards(command))
         return command->group == GROUP_PUBSUB || command->group == GROUP_CONNECTION;
@@ -62,7 +52,7 @@ unsigned audience_kinds_of(const struct command *command) {
         return AUDIENCE_BLOCKED | AUDIENCE_EVENTS | AUDIENCE_SUBSCRIBED;
     unsigned kinds = command->flags & CMD_BLOCKING ? AUDIENCE_ANNOUNCES : 0;
     if (command->flags & CMD_WRITE)
-        kinds |= AUDIENCE_EVENTS | (audience_may_fill_key(command) ? AUDIENCE_BLOCKED : 0);
+        kinds |= AUDIENCE_EVENTS | (wake_index_may_wake(command) ? AUDIENCE_BLOCKED : 0);
     return kinds;
 }
 
