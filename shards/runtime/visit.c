@@ -14,7 +14,7 @@
 #include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/yield.h"
 
-enum { VISIT_PASSES_MAX = 4 };
+enum { VISIT_PASSES_MAX = 4, VISIT_PATIENT_SPINS = 1024 };
 
 ATTR_LINK_INLINE void visit_wake_owner(struct shard *shard, struct shard *target) {
     if (!atomic_load_explicit(&target->wants_owner, memory_order_relaxed) ||
@@ -124,15 +124,33 @@ static void visit_want(const struct shard *shard, const struct shard_set *shards
             atomic_store(&shard->server->shards[i]->is_wanted, is_wanted);
 }
 
-void visit_stop_shards(struct shard *shard, const struct shard_set *shards) {
+/* Returns false if it has waited for long, and `gives_up` says so. */
+static bool visit_await_baton(const struct shard *shard, struct shard *other,
+                              bool (*gives_up)(const struct server *server)) {
+    for (unsigned spins = 0; !baton_poll(&other->baton, BATON_VISITOR); spins++) {
+        if (spins >= VISIT_PATIENT_SPINS && gives_up != NULL && gives_up(shard->server))
+            return false;
+        baton_pause(spins);
+    }
+    return true;
+}
+
+bool visit_stop_shards(struct shard *shard, const struct shard_set *shards,
+                       bool (*gives_up)(const struct server *server)) {
     dcheck(shard_set_has(shards, shard->index));
     visit_want(shard, shards, true);
+    struct shard_set stopped = {};
     SHARD_SET_FOR_EACH (i, shards) {
         struct shard *other = shard->server->shards[i];
-        for (unsigned spins = 0; other != shard && !baton_poll(&other->baton, BATON_VISITOR); spins++)
-            baton_pause(spins);
+        if (other != shard && !visit_await_baton(shard, other, gives_up)) {
+            visit_want(shard, shards, false);
+            visit_release_shards(shard, &stopped);
+            return false;
+        }
+        shard_set_add(&stopped, i);
         visit_set_clocks(shard, other);
     }
+    return true;
 }
 
 void visit_release_shards(struct shard *shard, const struct shard_set *shards) {

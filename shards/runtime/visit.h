@@ -1,6 +1,7 @@
 /* visit.h: gets a possibly sleeping shard's inbox processed, by a visit (baton.h) or a wake-up. */
 #pragma once
 
+struct server;
 struct shard;
 struct shard_set;
 
@@ -29,8 +30,10 @@ void visit_wake_owner(struct shard *shard, struct shard *target);
 void visit_set_clocks(const struct shard *shard, struct shard *target);
 
 /* Takes the batons of the other shards of a set that includes `shard`, waiting for each to reach its safepoint
- * (txn_global.h). The caller must hold the shard locks of the whole set. Only on the shard's own thread. */
-void visit_stop_shards(struct shard *shard, const struct shard_set *shards);
+ * (txn_global.h). The caller must hold the shard locks of the whole set. Only on the shard's own thread.
+ * During a long wait it asks `gives_up`, unless that is NULL, and may then return false without any baton. */
+bool visit_stop_shards(struct shard *shard, const struct shard_set *shards,
+                       bool (*gives_up)(const struct server *server));
 
 /* Releases those batons. Shards that have work are woken instead of visited, so that they do it in parallel. */
 void visit_release_shards(struct shard *shard, const struct shard_set *shards);

@@ -213,7 +213,7 @@ static void txn_global_release_batons(struct shard *shard, const struct txn_glob
 
 static void txn_global_take_batons(struct shard *shard, const struct txn_global *txn) {
     struct shard_set all = server_all_shards(shard->server);
-    visit_stop_shards(shard, &all); /* I2 */
+    (void)visit_stop_shards(shard, &all, NULL); /* I2 */
     txn_global_set_stopped_by(txn, shard);
     held_usage_begin(shard);
     shard->server->actor = shard;

@@ -18,6 +18,7 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/request/gate/gate.h"
+#include "shards/request/waiting/busy.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -113,10 +114,14 @@ static void serve_resume(struct shard *shard, struct serve_part *part) {
     shard_send(shard, part->owner->index, message);
 }
 
-static void serve_run(struct shard *shard, struct txn_serve *txn) {
+/* A locked shard can still run a script on the keys of other shards. If that never ends, the coordinator must go on
+ * reading its sockets, for SCRIPT KILL. The transaction then stays due. */
+static void serve_try_run(struct shard *shard, struct txn_serve *txn) {
     shard_assert_own_thread(shard); /* I2 */
+    if (!visit_stop_shards(shard, &txn->plan.shards, busy_is_any))
+        return;
+    link_remove(&txn->due);
     shard->engine.counters[COUNTER_blocking_stops]++;
-    visit_stop_shards(shard, &txn->plan.shards);
     serve_clients(shard, txn);
     for (struct serve_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
         if (part->owner != shard) {
@@ -302,8 +307,8 @@ void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_
 
 void txn_serve_run_due(struct shard *shard) {
     struct wait_queue *queue = shard->wait_queue;
-    LINK_POP_EACH (struct txn_serve, txn, &queue->due_txns, due)
-        serve_run(shard, txn);
+    LINK_FOR_EACH_SAFE (struct txn_serve, txn, &queue->due_txns, due)
+        serve_try_run(shard, txn);
     if (LIKELY(!wait_queue_has_pending(queue)) || queue->txn_count != 0) /* I1 */
         return;
     if (gate_is_loading(shard->server) || gate_check(shard, GATE_FOR_UNBLOCKED, CMD_WRITE, NULL) == GATE_WAIT)

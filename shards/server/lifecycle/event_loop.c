@@ -159,7 +159,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = MIN_OF(aof_next_ns(shard), at_ns);
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_FAILOVER) ||
         conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard) ||
-        intake_wait_is_running(shard) || intake_has_debts(shard))
+        intake_wait_is_running(shard) || intake_has_debts(shard) ||
+        !link_is_empty(&shard->wait_queue->due_txns))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
     at_ns = MIN_OF(replication_next_ns(shard), at_ns);
     return MIN_OF(at_ns - now_ns, EVENT_LOOP_SLEEP_NS_MAX);

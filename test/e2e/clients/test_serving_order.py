@@ -10,7 +10,7 @@ import pytest
 from support import stall
 from support.placement import client_on, keys_of
 from support.replication import assert_equal_data, wait_for_replicas
-from support.wait import wait_for_blocked
+from support.wait import wait_for_blocked, wait_until
 
 PUSH_BY_NAME = "EVAL \"return redis.call('rpush', ARGV[1], 'x')\" "
 ADD_BY_NAME = "EVAL \"redis.call('xadd', ARGV[1], 1, 'f', 'v') redis.call('xadd', ARGV[2], 1, 'f', 'v')\" "
@@ -134,3 +134,22 @@ def test_a_client_that_leaves_before_its_pop_has_blocked_gets_nothing(three_shar
         stall.wait_until_idle(three_shards)
     assert producer.reply() == 1
     assert producer("LPOP", queue) == b"job"
+
+
+def test_a_script_can_be_killed_while_it_delays_a_move(new_server):
+    """Shard 1 is locked for the move when it begins a script on the keys of two other shards."""
+    server = new_server(shards=5, args=stall.ARGS | {"move-clients": "no", "busy-reply-threshold": 10})
+    (source,), (target,), *script_keys = (keys_of(shard, 5) for shard in range(1, 5))
+    worker, producer, admin, caller = (client_on(server, shard) for shard in (0, 0, 0, 1))
+    worker.send("BLMOVE", source, target, "LEFT", "LEFT", 0)
+    wait_for_blocked(server, 1)
+    with stall.stalled(server, 2):
+        producer.send("RPUSH", source, "job")
+        stall.settle(admin, caller)
+        stall.wait_until_idle(server)
+        caller.send("EVAL", "while true do end", 2, *script_keys[0], *script_keys[1])
+        wait_until(lambda: str(admin("PING")).startswith("BUSY"))
+    assert producer.reply() == 1
+    assert admin("SCRIPT", "KILL") == "OK"
+    assert "killed" in str(caller.reply())
+    assert worker.reply() == b"job"
