@@ -3,7 +3,8 @@
  * A debt lasts while the connection waits for a turn, for its own earlier replies, or for the other shards to learn of
  * its subscription. Only the last is sure to end. The earlier replies may be those of WAIT, so the others have a
  * deadline. A debt also covers some commands beyond those that were parsed when it began: a client that subscribes
- * three times in a row has its third command in the buffer, unparsed, while the first is announced. */
+ * three times in a row has its third command in the buffer, unparsed, while the first is announced. Subscriptions
+ * do not count towards those, up to as many as Redis would read at once. */
 #include "shards/request/waiting/intake.h"
 
 #include "core/base/mem.h"
@@ -16,6 +17,7 @@ enum {
     INTAKE_WATCHED_PASSES = 8192, /* a watch that is still needed then costs one wake-up */
     INTAKE_DEBT_MS = 20,
     INTAKE_DEBT_EXTRA_COMMANDS = 32,
+    INTAKE_DEBT_SUBSCRIPTIONS = 640, /* 16 KiB of the shortest */
 };
 
 /* ---- publishing ---- */
@@ -147,6 +149,7 @@ void intake_owe(struct shard *shard, struct conn *conn, int commands) {
         return;
     c->debt_pass = shard->intake->received + 1;
     c->debt_commands = conn->activity.commands + (uint64_t)commands + INTAKE_DEBT_EXTRA_COMMANDS;
+    c->debt_subscriptions = 0;
     c->debt_deadline_ms = 0;
     link_push_back(&shard->intake->debts, &c->debt_link);
 }
@@ -157,8 +160,12 @@ void intake_note_blocking(struct conn *conn) {
 }
 
 void intake_note_subscribing(struct conn *conn) {
-    if (shard_conn_of(conn)->intake != NULL)
-        shard_conn_of(conn)->intake->subscribed_position = conn->order.next;
+    struct intake_conn *c = shard_conn_of(conn)->intake;
+    if (c == NULL)
+        return;
+    c->subscribed_position = conn->order.next;
+    if (c->debt_subscriptions++ < INTAKE_DEBT_SUBSCRIPTIONS)
+        c->debt_commands++;
 }
 
 void intake_note_moving(struct shard *shard, struct conn *conn) {

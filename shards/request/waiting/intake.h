@@ -39,6 +39,7 @@ struct intake_conn {
     struct link debt_link;        /* in intake.debts, while the connection has a debt */
     uint64_t debt_pass;           /* the first pass that the debt keeps unfinished */
     uint64_t debt_commands;       /* the debt ends when conn.activity.commands reaches this */
+    uint64_t debt_subscriptions;  /* how many have been routed since the debt began */
     int64_t debt_deadline_ms;     /* by conn_host.now_ms; 0: none yet */
     uint64_t subscribed_position; /* the replies before this position are those of subscriptions */
 

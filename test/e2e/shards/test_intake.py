@@ -73,6 +73,10 @@ def test_a_message_reaches_a_subscription_that_is_not_confirmed_yet(race, before
     assert race.run(race.sends(*before, "SUBSCRIBE news"), "PUBLISH news hello") == [1]
 
 
+def test_a_message_reaches_the_last_of_many_subscriptions(race):
+    assert race.run(race.sends(*(f"SUBSCRIBE {i}" for i in range(500))), "PUBLISH 499 hello") == [1]
+
+
 def test_a_message_does_not_count_a_subscriber_that_has_disconnected(race):
     race.first.send("SUBSCRIBE", "news")
     race.first.read()
