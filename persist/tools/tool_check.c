@@ -8,6 +8,7 @@
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/io/io_system.h"
+#include "persist/aof/aof_copy.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/aof_files.h"
@@ -192,8 +193,24 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
     return ok;
 }
 
+/* Returns true if the segments of the closed generation end where the manifest says. */
+static bool check_ends(const struct manifest_location *location, const struct manifest_generation *g,
+                       const struct segment_scan *scans) {
+    char path[MANIFEST_PATH_MAX];
+    bool ok = true;
+    for (unsigned k = 0; k < g->shard_count; k++) {
+        if (scans[k].end == g->segments[k].end_bytes && scans[k].seq == g->segments[k].end_frames)
+            continue;
+        manifest_segment_path(location, g, k, path);
+        printf("%s: size or frame count does not match the manifest\n", path);
+        ok = false;
+    }
+    return ok;
+}
+
+/* Sets *is_last if a start ignores the later generations. */
 static bool check_generation(const struct manifest_location *location, const struct manifest_generation *g,
-                             struct tool_check_loss *loss) {
+                             bool *is_last, struct tool_check_loss *loss) {
     struct segment_reader *readers = mem_zalloc(g->shard_count * sizeof *readers);
     struct segment_scan *scans = mem_zalloc(g->shard_count * sizeof *scans);
     struct segment_patch *patches;
@@ -204,23 +221,28 @@ static bool check_generation(const struct manifest_location *location, const str
     if (!ok)
         printf("%s: %s\n", path, why);
     for (unsigned k = 0; k < g->shard_count; k++) {
-        const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(location, g, k, path);
         aof_files_find_listed(location, path);
         readers[k].fd = -1;
         bool is_read = check_segment(path, &patches[k], &readers[k], &scans[k]);
-        if (is_read && (readers[k].header.id != m->id ||
-                        (m->is_closed && (scans[k].end != m->end_bytes || scans[k].seq != m->end_frames)))) {
-            printf("%s: id, size or frame count does not match the manifest\n", path);
+        if (is_read && readers[k].header.id != g->segments[k].id) {
+            printf("%s: id does not match the manifest\n", path);
             is_read = false;
         }
         ok = is_read && ok;
     }
-    if (ok && !g->segments[0].is_closed && tail_table_check(location, g, scans) != ERR_OK) {
+    bool is_open = !g->segments[0].is_closed;
+    if (ok && !*is_last && aof_copy_was_open(location, g, scans)) {
+        puts("A rewrite has begun while these files were copied. The AOF loads as it was before that, unless "
+             "aof-load-truncated is no.");
+        is_open = *is_last = true;
+    }
+    ok = ok && (is_open || check_ends(location, g, scans));
+    if (ok && is_open && tail_table_check(location, g, scans) != ERR_OK) {
         printf("%s: the tail table of generation %" PRIu64 " cannot be read\n", location->dir, g->number);
         ok = false;
     }
-    if (ok && !g->segments[0].is_closed)
+    if (ok && is_open)
         ok = check_cut(readers, scans, g->shard_count, loss);
     for (unsigned k = 0; k < g->shard_count; k++) {
         if (readers[k].fd >= 0)
@@ -250,8 +272,11 @@ static bool check_manifest(const struct manifest_location *location, struct tool
             ok = false;
         }
     }
-    for (size_t i = 0; i < manifest.count; i++)
-        ok = check_generation(location, &manifest.generations[i], loss) && ok;
+    bool is_last = false;
+    for (size_t i = 0; i < manifest.count && !is_last; i++) {
+        is_last = i + 1 == manifest.count;
+        ok = check_generation(location, &manifest.generations[i], &is_last, loss) && ok;
+    }
     manifest_deinit(&manifest);
     return ok;
 }

@@ -14,6 +14,7 @@ from support import stall
 from support.placement import client_on, keys_of, one_key_per_shard
 from support.replication import info
 from support.resp import encode
+from support.server import tool
 from support.stream_proxy import LINK, StreamProxy
 from support.wait import wait_for_info, wait_until
 
@@ -138,6 +139,7 @@ def test_a_copy_during_which_a_rewrite_begins_has_a_prefix(new_server, tmp_path,
                     ignore=lambda _, found: [name for name in found if is_listed_early and name not in names])
     server.kill()
     (tmp_path / "appendonlydir" / job_segment.name).write_bytes(early)
+    assert "A rewrite has begun" in tool("--check-aof", tmp_path / "appendonlydir")
     restored = new_server(shards=SHARDS, data_dir=tmp_path, args=AOF)
     assert keys_in(restored.client()) == as_bytes(*keys_of(0, SHARDS, 60))
     assert restored.client()("SET", JOB, 1) == "OK" and "started" in restored.client()("BGREWRITEAOF")
