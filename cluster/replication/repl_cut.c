@@ -30,8 +30,9 @@ static size_t bytes_through(struct bytes records, struct repl_order place) {
 }
 
 /* A write has a later place than all that were answered before it (repl_merge.c). A missing write is no earlier than
- * the last record of its stream, so nothing up to the earliest of those can have followed it. */
-void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *prefix) {
+ * the last record of its stream, so nothing up to the earliest of those can have followed it. Nor can anything that is
+ * no later than a settled record. */
+void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *settled) {
     struct repl_order horizon = {UINT64_MAX, UINT64_MAX};
     for (unsigned i = 0; i < count; i++) {
         struct repl_order last = find_last_place(records[i].text);
@@ -39,9 +40,14 @@ void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t
             horizon = last;
     }
     for (unsigned i = 0; i < count; i++) {
-        must(prefix[i] <= records[i].text.len);
+        must(settled[i] <= records[i].text.len);
+        struct repl_order last = find_last_place(bytes_of(records[i].text.ptr, settled[i]));
+        if (repl_order_compare(last, horizon) > 0)
+            horizon = last;
+    }
+    for (unsigned i = 0; i < count; i++) {
         size_t bytes = bytes_through(records[i].text, horizon);
-        records[i].text.len = MAX_OF(bytes, prefix[i]);
+        records[i].text.len = MAX_OF(bytes, settled[i]);
     }
 }
 

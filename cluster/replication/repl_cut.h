@@ -15,9 +15,9 @@
 
 #include "core/base/buf_ref.h"
 
-/* Step 1. Keeps the first prefix[i] bytes of each sequence, which it must have, and all records that are no later than
- * the last one of every sequence. */
-void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *prefix);
+/* Step 1. The first settled[i] bytes of each sequence are *settled*: no write that they may have followed is missing.
+ * Keeps the records that are no later than a settled one, or than the last one of every sequence. */
+void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *settled);
 
 /* Step 2. */
 void repl_cut(struct buf_span *records, unsigned count);

@@ -26,7 +26,7 @@
  *   2 records  the stream's index and seed, the position of the records, a position before which none is needed, and
  *              strings: text, then pairs of a large value and text
  *   3 round    the ENDS after the rounds of its transaction; it follows the first participant's `b` frame
- *   4 prefix   ENDS up to which the streams are a prefix of the primary's order; the records may not be here yet
+ *   4 prefix   ENDS up to which the streams are settled if they reach a second ENDS, which is omitted if it is equal
  *
  *   FLAGS   1: it replaces all earlier link frames; 2: the shard streams have all writes after those of the link;
  *           4: there are prefix frames
@@ -44,8 +44,8 @@
  * A stream's records frames are in the segment with its index modulo the shard count. With unapplied writes, the
  * server continues from ID and OFFSET, but takes a new ID if anything was applied after the last link frame.
  *
- * Each host may have left records in its socket, so with flag 4 the records count only up to the last prefix that they
- * all reach (repl_cut.h).
+ * Each host may have left records in its socket, so with flag 4 the records count only as far as the prefix frames
+ * show that they are settled (repl_cut.h).
  *
  * No input frames are appended during a disk error. Recovery truncates those that follow a dropped transaction, so a
  * second crash loses them if it comes before the start has appended them again. A promotion is one more link, whose
@@ -109,9 +109,12 @@ void repl_received_put_round(struct buf *to, const struct repl_received_ends *en
     put_ends(to, ends);
 }
 
-void repl_received_put_prefix(struct buf *to, const struct repl_received_ends *ends) {
+void repl_received_put_prefix(struct buf *to, const struct repl_received_prefix *prefix) {
+    const struct repl_received_ends *settled = &prefix->settled, *needed = &prefix->needed;
     pack_put_u64(to, INPUT_FRAME_PREFIX);
-    put_ends(to, ends);
+    put_ends(to, settled);
+    if (memcmp(settled->bytes, needed->bytes, settled->count * sizeof *settled->bytes) != 0)
+        put_ends(to, needed);
 }
 
 /* ---- collecting the input frames ---- */
@@ -138,7 +141,7 @@ struct repl_received {
     struct buf earlier; /* the unapplied writes that `input` may bring again */
     struct buf input;   /* the link's commands from `input_start` on */
     int64_t input_start;
-    struct buf prefixes; /* the ENDS of the prefix frames that may lie beyond `ends` */
+    struct buf prefixes; /* both ENDS of the prefix frames that may lie beyond `ends` */
     struct logged_stream streams[SHARDS_MAX];
     struct logged_segment segments[SHARDS_MAX];
 };
@@ -172,11 +175,20 @@ static bool take_ends(struct pack_reader *in, struct repl_received_ends *ends) {
 
 static bool add_prefix(struct repl_received *r, const struct repl_received_frame *frame,
                        struct pack_reader in) {
-    struct repl_received_ends ends;
-    if (frame->shard != 0 || !take_ends(&in, &ends)) /* I3 */
+    struct repl_received_ends settled;
+    if (frame->shard != 0 || !take_ends(&in, &settled)) /* I3 */
         return false;
-    put_ends(&r->prefixes, &ends);
+    struct repl_received_ends needed = settled;
+    if ((in.rest.len != 0 && !take_ends(&in, &needed)) || needed.id != settled.id ||
+        needed.count != settled.count)
+        return false;
+    put_ends(&r->prefixes, &settled);
+    put_ends(&r->prefixes, &needed);
     return true;
+}
+
+static bool take_prefix(struct pack_reader *in, struct repl_received_prefix *prefix) {
+    return in->rest.len != 0 && take_ends(in, &prefix->settled) && take_ends(in, &prefix->needed);
 }
 
 /* True if `prefix` is of the same streams as `ends`, and further in one of them. */
@@ -191,9 +203,9 @@ static bool is_beyond(const struct repl_received_ends *prefix, const struct repl
 
 static void forget_applied_prefixes(struct repl_received *r) {
     struct pack_reader in = {.rest = buf_bytes(&r->prefixes)};
-    struct repl_received_ends prefix;
+    struct repl_received_prefix prefix;
     size_t applied = 0;
-    while (in.rest.len != 0 && take_ends(&in, &prefix) && !is_beyond(&prefix, &r->ends))
+    while (take_prefix(&in, &prefix) && !is_beyond(&prefix.settled, &r->ends))
         applied = r->prefixes.len - in.rest.len;
     if (applied != 0)
         buf_consume(&r->prefixes, applied);
@@ -404,16 +416,17 @@ static bool pass_rounds(struct repl_received *r) {
 /* Cuts the records, which begin at `start`, at the furthest prefix that they all reach. */
 static void cut_to_prefix(const struct repl_received *r, const struct repl_received_ends *start,
                           struct buf_span *records) {
-    struct repl_received_ends prefix, reach = *start;
+    struct repl_received_prefix prefix;
+    struct repl_received_ends reach = *start;
     uint64_t bytes[SHARDS_MAX] = {};
     for (unsigned i = 0; i < start->count; i++)
         reach.bytes[i] += records[i].text.len;
-    for (struct pack_reader in = {.rest = buf_bytes(&r->prefixes)};
-         in.rest.len != 0 && take_ends(&in, &prefix);) {
-        if (!is_beyond(&prefix, start) || is_beyond(&prefix, &reach))
+    for (struct pack_reader in = {.rest = buf_bytes(&r->prefixes)}; take_prefix(&in, &prefix);) {
+        if (!is_beyond(&prefix.settled, start) || is_beyond(&prefix.settled, &reach) ||
+            is_beyond(&prefix.needed, &reach))
             continue;
         for (unsigned i = 0; i < start->count; i++)
-            bytes[i] = MAX_OF(prefix.bytes[i], start->bytes[i] + bytes[i]) - start->bytes[i];
+            bytes[i] = MAX_OF(prefix.settled.bytes[i], start->bytes[i] + bytes[i]) - start->bytes[i];
     }
     repl_cut_to_prefix(records, (unsigned)start->count, bytes);
 }

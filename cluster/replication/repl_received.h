@@ -5,7 +5,7 @@
  *   link      in segment 0: how far the replica has confirmed the stream, and the commands that have arrived since
  *   records   in the segment of a shard stream's host: the records that have arrived on that stream
  *   round     inside the transaction that applies some rounds: where they end in each shard stream
- *   prefix    in segment 0: a point in the shard streams up to which they are a prefix of the primary's order
+ *   prefix    in segment 0: a point in the shard streams up to which they are settled (repl_cut.h)
  *
  * The commands of the link have consecutive *numbers*, and each segment records the highest that its shard has run. A
  * reader combines all this into the unapplied writes of the data that recovery has loaded. */
@@ -66,7 +66,12 @@ void repl_received_put_records(struct buf *to, const struct repl_received_record
 
 void repl_received_put_round(struct buf *to, const struct repl_received_ends *ends);
 
-void repl_received_put_prefix(struct buf *to, const struct repl_received_ends *ends);
+/* The records up to `settled` are settled if the streams reach `needed`. */
+struct repl_received_prefix {
+    struct repl_received_ends settled, needed;
+};
+
+void repl_received_put_prefix(struct buf *to, const struct repl_received_prefix *prefix);
 
 /* ---- reading ---- */
 

@@ -16,7 +16,7 @@ from support.replication import info
 from support.resp import encode
 from support.server import tool
 from support.stream_proxy import LINK, StreamProxy
-from support.wait import wait_for_info, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 SHARDS = 4
 AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
@@ -165,20 +165,68 @@ def test_a_replica_whose_stream_is_behind_keeps_a_prefix(new_server, event):
         assert keys_in(promote(replica)) == as_bytes(EARLY)
 
 
-def is_silence_noted(replica):
-    """True if the last prefix frame has records of the job's stream (cluster/replication/repl_received.c)."""
-    frames = re.findall(rb"#r \w+ 38 [^\r]*\r\n\x04\0{7}(.{48})", segment(replica, 0).read_bytes(), re.DOTALL)
-    return bool(frames) and struct.unpack("<6Q", frames[-1])[2 + 1] != 0
+def last_prefix(replica):
+    """How much of each stream the last prefix frame calls settled (cluster/replication/repl_received.c)."""
+    frames = re.findall(rb"#r \w+ [36]8 [^\r]*\r\n\x04\0{7}(.{48})", segment(replica, 0).read_bytes(), re.DOTALL)
+    return struct.unpack("<6Q", frames[-1])[2:] if frames else (0,) * SHARDS
+
+
+def restart_as_primary(replica):
+    replica.kill()
+    return replica.start(args={"replicaof": ["no", "one"]}).client()
 
 
 def test_a_replica_whose_primary_falls_silent_keeps_all_across_a_crash(new_server):
-    """No descriptor says that the streams are whole, so the replica's AOF must note their silence."""
+    """No descriptor says that the streams are whole, so the replica's AOF must note what has arrived."""
     primary = new_server(shards=SHARDS, args=REPLICATION)
     client = primary.client()
     with contextlib.closing(StreamProxy(primary.port)) as proxy:
         replica = follow(new_server, primary, proxy.port, hz=100)
         proxy.edits[LINK] = lambda _: b""
         assert client(*STORE) == 1
-        wait_until(lambda: has_logged(replica, b"HSET") and is_silence_noted(replica))
-        replica.kill()
-        assert keys_in(replica.start(args={"replicaof": ["no", "one"]}).client()) == as_bytes(EARLY, JOB)
+        wait_until(lambda: last_prefix(replica)[1] != 0)
+        assert keys_in(restart_as_primary(replica)) == as_bytes(EARLY, JOB)
+
+
+def test_a_replica_keeps_steady_writes_across_a_crash_while_a_slow_command_stops_the_rounds(new_server):
+    primary = new_server(shards=SHARDS, args=REPLICATION | stall.ARGS)
+    client, reader = client_on(primary, 2), client_on(primary, 2)
+    replica = follow(new_server, primary)
+    with stall.stalled(primary, 3):
+        reader.send("GET", OTHER)  # or the rounds would skip that shard
+        assert client(*STORE) == 1
+        wait_until(lambda: client("INCR", QUEUE) and last_prefix(replica)[1] != 0)
+        replica.process.kill()
+        primary.process.kill()
+    primary.kill()
+    assert restart_as_primary(replica)("HGET", JOB, "state") == b"new"
+
+
+def test_a_stream_that_a_busy_shard_has_not_read_does_not_count_as_silent(new_server):
+    """The replica's shard 1 reads the job's stream, and shard 0 the queue's."""
+    primary = new_server(shards=SHARDS, args=REPLICATION)
+    client = primary.client()
+    with contextlib.closing(StreamProxy(primary.port)) as proxy:
+        replica = follow(new_server, primary, proxy.port, hz=100, **stall.ARGS)
+        proxy.edits[LINK] = lambda _: b""
+        let_time_pass(0.1, "once no round is recent, each shard reads its streams at once")
+        with stall.stalled(replica, 1):
+            assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
+            wait_until(lambda: has_logged(replica, b"queued"))
+            let_time_pass(0.1, "ten ticks, none of which may call the queue's stream settled")
+            replica.process.kill()
+        assert keys_in(restart_as_primary(replica)) == as_bytes(EARLY)
+
+
+def test_a_promotion_after_a_damaged_frame_keeps_a_prefix(new_server):
+    """No descriptor arrives that could show what the job's stream lacks."""
+    primary = new_server(shards=SHARDS, args=REPLICATION)
+    client = primary.client()
+    with contextlib.closing(StreamProxy(primary.port)) as proxy:
+        replica = follow(new_server, primary, proxy.port)
+        proxy.link_port = None  # no new link
+        proxy.edits[LINK] = lambda _: b""
+        proxy.edits[1] = lambda frame: wait_until(lambda: has_logged(replica, b"queued")) and frame.replace(b"new", b"old")
+        assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
+        wait_for_info(replica.client(), "replication", "master_link_status", "down")
+        assert keys_in(promote(replica)) == as_bytes(EARLY)

@@ -350,10 +350,13 @@ static void copy_from_streams(const struct server *server, struct buf *out) {
     if (offset < replica->merged_end)
         repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
     struct buf_span records[SHARDS_MAX];
-    for (unsigned i = 0; i < count; i++)
+    bool has_bad_frame = false;
+    for (unsigned i = 0; i < count; i++) {
         records[i] = repl_frames_records(&replica->streams->items[i].frames);
+        has_bad_frame |= replica->streams->items[i].frames.error != NULL;
+    }
     uint64_t whole_bytes[SHARDS_MAX] = {};
-    if (!find_whole_rounds(replica, records, whole_bytes))
+    if (!find_whole_rounds(replica, records, whole_bytes) || has_bad_frame)
         repl_cut_to_prefix(records, count, whole_bytes);
     if (!INJECTED(NO_CUT))
         repl_cut(records, count);

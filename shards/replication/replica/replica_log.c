@@ -15,8 +15,9 @@
  *       AOF therefore gets its first link frame only when nothing is in flight. Routing waits meanwhile.
  *
  * The hosts read their sockets independently, so after a crash one stream may have a write and another lack an earlier
- * one. Shard 0 therefore appends the points up to which the streams are known to be a prefix: the ends of the described
- * rounds, and all that has arrived once the streams have been silent from one tick to the next.
+ * one. Shard 0 therefore appends the points up to which the streams are settled (repl_cut.h): the ends of the described
+ * rounds, and what had arrived by the last tick once every host has emptied its sockets again. The latter matters when
+ * the primary has vanished, or a slow command stops its rounds.
  *
  * A replica appends nothing while one of its own clients runs a long command. As with Redis, a crash loses what still
  * waits in the socket or in the primary's output buffer. */
@@ -318,11 +319,12 @@ static void append_prefix_frame(struct shard *shard) {
     (void)append_input_frame(shard);
 }
 
-static void append_prefix(struct shard *shard, const struct repl_received_ends *ends) {
+static void append_prefix(struct shard *shard, const struct repl_received_ends *settled,
+                          const struct repl_received_ends *needed) {
     struct replica_log *log = &shard->server->repl.replica->log;
-    if (sum_of_ends(ends) <= sum_of_ends(&log->prefix) || aof_is_failing(shard))
+    if (sum_of_ends(settled) <= sum_of_ends(&log->prefix.settled) || aof_is_failing(shard))
         return;
-    log->prefix = *ends;
+    log->prefix = (struct repl_received_prefix){*settled, *needed};
     append_prefix_frame(shard);
     repl_wake(shard); /* this iteration may have written the AOF already */
 }
@@ -333,7 +335,7 @@ static void note_descriptors(struct replica *replica) {
     struct bytes unread = repl_stream_unread(&replica->stream);
     size_t new_bytes = replica->stream.fed_bytes - log->described_input;
     if (log->described.count == 0 || new_bytes > unread.len) {
-        log->described = log->prefix = log->ends;
+        log->described = log->arrived = log->prefix.settled = log->prefix.needed = log->ends;
         replica_rounds__add_records(replica->rounds, &log->described);
     } else {
         unread = bytes_after(unread, unread.len - new_bytes);
@@ -345,22 +347,26 @@ static void note_descriptors(struct replica *replica) {
     log->described_input = replica->stream.fed_bytes - unread.len;
 }
 
-/* At a tick. Streams that are silent have all that the primary has sent, unless a descriptor says otherwise. */
-static void log_silence(struct shard *shard) {
+/* At a tick. All that the primary has sent before the records of the last tick has arrived by now, unless a descriptor
+ * says otherwise. A busy host does not read its sockets, so each must report again after that tick. */
+static void log_arrivals(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
-    struct repl_received_ends ends = replica->log.described;
-    uint64_t before = replica->log.received_bytes;
-    replica->log.received_bytes = UINT64_MAX;
+    struct replica_log *log = &replica->log;
+    struct replica_stream *streams = replica->streams->items;
+    struct repl_received_ends ends = log->described;
     for (unsigned i = 0; i < ends.count; i++) {
-        uint64_t bytes =
-            atomic_load_explicit(&replica->streams->items[i].received_bytes, memory_order_relaxed);
+        uint64_t bytes = atomic_load_explicit(&streams[i].received_bytes, memory_order_relaxed);
         if (bytes == UINT64_MAX || bytes < ends.bytes[i])
             return;
         ends.bytes[i] = bytes;
     }
-    replica->log.received_bytes = sum_of_ends(&ends);
-    if (replica->log.received_bytes == before)
-        append_prefix(shard, &ends);
+    append_prefix(shard, &log->arrived, &ends);
+    log->arrived = ends;
+    if (sum_of_ends(&ends) <= sum_of_ends(&log->prefix.settled))
+        return;
+    for (unsigned i = 0; i < ends.count; i++)
+        atomic_store_explicit(&streams[i].received_bytes, UINT64_MAX, memory_order_relaxed);
+    repl_wake_shards(shard, (unsigned)ends.count);
 }
 
 static void log_prefixes(struct shard *shard, bool is_tick) {
@@ -368,9 +374,9 @@ static void log_prefixes(struct shard *shard, bool is_tick) {
     if (!replica->has_stream_start || replica->log.ends.count == 0 || replica->fault != REPLICA_FAULT_NONE)
         return;
     note_descriptors(replica);
-    append_prefix(shard, &replica->log.described);
+    append_prefix(shard, &replica->log.described, &replica->log.described);
     if (is_tick)
-        log_silence(shard);
+        log_arrivals(shard);
 }
 
 /* ---- every shard ---- */

@@ -393,6 +393,8 @@ def test_a_cluster_replica_takes_over_with_the_writes_that_it_had_before_a_crash
     assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
     assert [primary("INCR", KEYS[0]), primary("SET", KEYS[0] + "!", "the end")] == [2, "OK"]
     wait_until(lambda: b"INCR" in segments(replica.server) and b"the end" in segments(replica.server))
+    wait_until_received(replica.client, primary.client)  # the descriptors, which show that no earlier write is missing
+    stall.wait_until_idle(replica.server)
     replica.server.kill()
     primary.server.kill()
     survivor = connect(replica.server.start())
