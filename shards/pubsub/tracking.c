@@ -225,6 +225,15 @@ void tracking_begin_command(struct conn *conn, const struct command *command) {
         tracking_flush(conn->host->ctx);
 }
 
+/* True if the client may cache what the command reads or writes. With BCAST that is any key, and NOLOOP is there for
+ * caching one's own writes. With REDIRECT, Redis does not order those with the invalidations either. */
+static bool tracking_may_cache(const struct conn *conn, const struct command *command) {
+    if (tracking_is_read(command) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING)
+        return true;
+    return (tracking_mode(conn) & TRACKING_BROADCAST) && tracking_redirect_id(conn) == 0 &&
+           (command->keyspec_count != 0 || (command->flags & CMD_READONLY));
+}
+
 uint8_t tracking_flag(struct conn *conn, const struct request *request) {
     const struct command *command = request->command;
     uint8_t mode = tracking_mode(conn);
@@ -233,10 +242,9 @@ uint8_t tracking_flag(struct conn *conn, const struct request *request) {
     tracking_begin_command(conn, command);
     if (has_caching_flag && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI && !is_exec)
         tracking_end_caching(conn);
-    bool may_read = tracking_is_read(command) || is_exec || command->group == GROUP_SCRIPTING;
     if (mode && reply_order_is_idle(&conn->order)) /* a read that has replied at once has used no position */
         shard_conn_of(conn)->tracking->reads_until = 0;
-    if (!mode || !may_read)
+    if (!mode || !tracking_may_cache(conn, command))
         return 0;
     tracking_note_read(conn, request);
     return tracking_flag_of(mode, has_caching_flag);

@@ -151,12 +151,13 @@ static bool broadcast_passes(struct broadcast_filter filter, const struct change
     return filter.user == NULL || acl_may_read_key(filter.user, key->db, changed_name(key));
 }
 
-/* Encodes the names at the start of the list that have this prefix and pass the filter, each once. Returns false if
- * there are none. */
-static bool broadcast_text(const struct changed_list *list, struct bytes prefix,
-                           struct broadcast_filter filter, struct buf *text) {
+/* Encodes the names at the start of the list that have this prefix and pass the filter, each once. Returns their
+ * tracking_key_bit, so 0 if there are none. */
+static uint64_t broadcast_text(const struct changed_list *list, struct bytes prefix,
+                               struct broadcast_filter filter, struct buf *text) {
     struct resp_out out;
     size_t count = 0;
+    uint64_t key_bits = 0;
     const struct changed_key *last = NULL;
     text->len = 0;
     resp_out_init(&out, text, 3);
@@ -167,9 +168,10 @@ static bool broadcast_text(const struct changed_list *list, struct bytes prefix,
         resp_bulk(&out, changed_name(key));
         last = key;
         count++;
+        key_bits |= tracking_key_bit(key->node.hash);
     }
     resp_defer_array(&out, 0, count);
-    return count != 0;
+    return key_bits;
 }
 
 /* Sends two invalidations to a client whose replies are outstanding. That of other clients' changes overtakes them, and
@@ -181,9 +183,10 @@ static void broadcast_apart(struct shard *shard, struct conn *conn, const struct
     filter.cause = conn->id;
     for (int part = 0; part < 2; part++) {
         filter.is_own = part == 1;
-        if (broadcast_text(list, prefix, filter, &text))
+        uint64_t key_bits = broadcast_text(list, prefix, filter, &text);
+        if (key_bits != 0)
             tracking_send(shard, conn,
-                          (struct tracking_invalidation){buf_bytes(&text), UINT64_MAX, filter.is_own});
+                          (struct tracking_invalidation){buf_bytes(&text), key_bits, filter.is_own});
     }
     buf_deinit(&text);
 }
@@ -193,7 +196,7 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
                              struct buf *text) {
     struct broadcast_filter encoded = {};
     bool is_encoded = false;
-    bool has_keys = false;
+    uint64_t key_bits = 0;
     for (uint32_t i = 0; i < prefix->count; i++) {
         struct conn *conn = prefix->subscribers[i].conn;
         if (!reply_order_is_idle(&conn->order) && tracking_redirect_id(conn) == 0) {
@@ -202,11 +205,11 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
         }
         struct broadcast_filter filter = broadcast_filter_of(conn);
         if (!is_encoded || filter.user != encoded.user || filter.except != encoded.except)
-            has_keys = broadcast_text(list, topic_name(prefix), filter, text);
+            key_bits = broadcast_text(list, topic_name(prefix), filter, text);
         encoded = filter;
         is_encoded = true;
-        if (has_keys)
-            tracking_send(shard, conn, (struct tracking_invalidation){buf_bytes(text), UINT64_MAX, false});
+        if (key_bits != 0)
+            tracking_send(shard, conn, (struct tracking_invalidation){buf_bytes(text), key_bits, false});
     }
 }
 

@@ -4,7 +4,8 @@
  *
  *   I1  An invalidation does not wait for the client's outstanding replies. Its receipt is signed at the next send, and
  *       those replies may themselves be waiting for that receipt (receipt.h).
- *   I2  An invalidation follows the reply of each earlier read of its key, or the client would cache a stale value.
+ *   I2  An invalidation follows the reply of each earlier read of its key, or the client would cache a stale value. For
+ *       a BCAST client, a write counts as a read.
  *
  * While such a read is outstanding, both hold only if the client gets the invalidation twice, which is harmless:
  *
@@ -48,7 +49,9 @@ struct tracking_late {
 /* ---- outstanding reads ---- */
 
 static uint64_t tracking_request_bits(const struct shard *shard, const struct request *request) {
-    if (!tracking_is_read(request->command)) /* a script or EXEC */
+    const struct command *command = request->command;
+    if (command->keyspec_count == 0 || command->group == GROUP_SCRIPTING ||
+        request_finds_keys(command, request->argc, request->argv))
         return UINT64_MAX;
     uint64_t hashes[TRACKING_READ_KEYS_MAX];
     unsigned count = request_key_hashes(shard, request, hashes, TRACKING_READ_KEYS_MAX);

@@ -106,6 +106,7 @@ def test_tracking_table_is_bounded(server):
     client("PING")
     invalidated = [key for push in client.pushes for key in push[1]]
     assert len(set(invalidated)) == 200 - known and set(invalidated) <= keys
+    assert max(map(invalidated.count, keys)) <= 2  # one that overtakes a read may come again after it
 
 
 @pytest.mark.parametrize("limit", [{"tracking-table-max-keys": 4000}, {"maxmemory": "16mb"}], ids=["keys", "memory"])

@@ -211,3 +211,20 @@ def test_a_broadcast_has_the_changes_before_an_auth_and_those_of_own_scripts(new
     client.pipeline("MULTI", f"SET {KEY} 1", "AUTH other password", "EXEC")
     client("PING")
     assert client.pushes == [invalidation(KEY)]
+
+
+@pytest.mark.parametrize("line", [f"SET {KEY} mine", f"GETEX {KEY} PERSIST"])
+def test_a_broadcast_follows_the_write_that_it_outdates(new_server, line):
+    """With NOLOOP a client caches what it has written."""
+    server, (slow,) = start(new_server), keys_of(STALLED, SHARDS)
+    tracker, writer = client_on(server, 0, resp=3), client_on(server, 1)
+    tracker.do(f"CLIENT TRACKING ON BCAST NOLOOP PREFIX {KEY}")
+    with stall.stalled(server, STALLED):
+        send(tracker, f"SET {slow} 1 ; {line} ; ECHO end")
+        assert is_silent(server, tracker)
+        assert writer("SET", KEY, "theirs") == "OK"
+        assert tracker.read() == invalidation(KEY)
+    for _ in range(3):
+        tracker.read()
+    tracker("PING")
+    assert tracker.pushes == [invalidation(KEY)]
