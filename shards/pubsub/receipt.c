@@ -1,6 +1,6 @@
 /* receipt.c: issues, signs and confirms receipts, and holds the replies that wait for them.
  *
- *   I1  `refs` is the only field of a receipt that other shards use, until the one that takes it to 0 sends the receipt
+ *   I1  `refs` is the only field of a receipt that other shards use, until the one that takes it to 0 gives the receipt
  *       back. The issuer has a reference while the receipt is open, so that happens once.
  *   I2  Receipts are confirmed in the order of their numbers, so a hold on the newest covers all.
  *   I3  A hold reaches the coordinator before the reply does, because both take the same inbox (delivery.h). In a
@@ -23,7 +23,7 @@
 enum { RECEIPT_HASHES_MAX = 64 }; /* a request with more keys waits for all */
 
 struct receipt {
-    struct message message; /* first closes the receipt, and then brings it back */
+    struct message message; /* brings it back from another shard */
     atomic_size_t refs;
     unsigned issuer;
     bool is_back;
@@ -207,16 +207,21 @@ struct receipt *receipt_retain(struct receipt *receipt) {
 }
 
 void receipt_release(struct shard *shard, struct receipt *receipt) {
-    if (receipt != NULL && atomic_fetch_sub_explicit(&receipt->refs, 1, memory_order_acq_rel) == 1)
+    if (receipt == NULL || atomic_fetch_sub_explicit(&receipt->refs, 1, memory_order_acq_rel) != 1)
+        return;
+    if (receipt->issuer == shard->index)
+        receipt_on_return(shard, &receipt->message);
+    else
         receipt_send(shard, receipt->issuer, &receipt->message, receipt_on_return);
 }
 
-static void receipt_on_close(struct shard *shard, struct message *message) {
-    struct receipt *receipt = CONTAINER_OF(message, struct receipt, message);
-    dcheck(shard->receipts->open == receipt); /* I1: the issuer's reference */
-    shard_send_collected(shard);              /* a batch of events has one receipt */
+void receipt_close(struct shard *shard) {
+    struct receipt *receipt = shard->receipts->open;
+    if (LIKELY(receipt == NULL))
+        return;
+    shard_send_collected(shard); /* a batch of events has one receipt */
     shard->receipts->open = NULL;
-    receipt_release(shard, receipt);
+    receipt_release(shard, receipt); /* I1: the issuer's reference */
 }
 
 static void receipt_open(struct shard *shard) {
@@ -227,7 +232,6 @@ static void receipt_open(struct shard *shard) {
     link_init_head(&receipt->holds);
     link_push_back(&receipts->issued, &receipt->link);
     receipts->open = receipt;
-    receipt_send(shard, shard->index, &receipt->message, receipt_on_close);
 }
 
 struct receipt *receipt_issue(struct shard *shard, struct push_cause cause) {

@@ -15,9 +15,10 @@
  *
  * A signature waits only for the shard, and never for a client or a reply. So a client that does not read delays
  * nobody, and two clients that invalidate each other cannot deadlock. The price is that a push is not covered if its
- * socket is full, or if it has to follow an outstanding reply of its own connection; tracking.c avoids the latter.
+ * socket is full, or if it has to follow an outstanding reply of its own connection; tracking_send.c avoids the latter.
+ * A shard signs nothing while it runs a script, so the held replies wait for its end, and do not become BUSY errors.
  *
- * One receipt serves all pushes until the issuer next reads its inbox. Commands on other keys do not wait.
+ * One receipt serves all pushes of the issuer's iteration or visit. Commands on other keys do not wait.
  *
  * The caller holds the shard's baton. A receipt may be NULL, as it is during a shutdown. */
 #pragma once
@@ -120,6 +121,15 @@ void receipt_note_forwarded(struct shard *shard, unsigned to);
 void receipt_run_after_send(struct shard *shard, struct message *message);
 
 /* ---- the event loop ---- */
+
+/* Ends the receipt that takes this shard's pushes, if any. Call it at the end of each iteration and visit, before the
+ * destinations of messages are notified. */
+void receipt_close(struct shard *shard);
+
+/* True if receipt_close is due, so that the shard must not sleep. */
+static inline bool receipt_is_open(const struct receipts *receipts) {
+    return receipts->open != NULL;
+}
 
 /* Call before the output is flushed. Returns true if a receipt waits for it, so that none of it may be delayed. The
  * shard then polls without sleeping. */

@@ -20,6 +20,7 @@
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/route.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/client_pause.h"
@@ -230,6 +231,7 @@ static void run_iteration(struct shard *shard) {
     serve_aof(shard);
     replication_tick(shard);
     (void)repl_round_flush(shard, true);
+    receipt_close(shard);
     outbox_wake(shard);
     conn_flush_all(host, false);
     buf_deinit(&shard->scratch);

@@ -9,7 +9,8 @@
  * buffers that the outer command uses are saved and restored.
  *
  * These wait for the script to end: later commands of its own connection, WATCH, a subscriber's RESET, parts of
- * multi-shard commands that have already started, and replies whose effects are not yet in the AOF.
+ * multi-shard commands that have already started, replies whose effects are not yet in the AOF, and those that wait for
+ * this shard to send a push (receipt.h).
  *
  * If the script runs during a visit (baton.h), the visitor serves its own clients. The visited shard's thread serves
  * its clients too: when it has work, the script pauses and lets it run one restricted iteration. */

@@ -126,7 +126,7 @@ static bool event_loop_is_busy(const struct shard *shard) {
     return event_loop_has_due_turn(shard) || !link_is_empty(&shard->resume) ||
            sequencer_has_work(&shard->sequencer) || task_is_due(shard) || tier_has_work(shard) ||
            !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->retries) ||
-           txn_borrow_is_due(shard->borrowers) ||
+           txn_borrow_is_due(shard->borrowers) || receipt_is_open(shard->receipts) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
 
@@ -340,6 +340,7 @@ static void event_loop_flush(struct shard *shard) {
     (void)repl_round_flush(shard, false);
     memory_limits_publish_change(shard);
     tracking_flush(shard);
+    receipt_close(shard);
     reply_watch_poll(shard);
     outbox_notify(shard);
     writer_hold_delay_replies(shard);

@@ -21,6 +21,7 @@
 #include "shards/frontend/route/route.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/pubsub/reply_watch.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/primary/repl_link.h"
@@ -81,6 +82,7 @@ static bool server_end_visit(struct shard *shard) {
         aof_write(shard);
     }
     task_end_visit(&shard->tasks);
+    receipt_close(shard);
     reply_watch_poll(shard);
     bool has_unsent = repl_round_flush(shard, false);
     repl_round_report_log(shard);

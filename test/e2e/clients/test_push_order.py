@@ -8,6 +8,7 @@ import socket
 
 import pytest
 from support import stall
+from support.counts import counting
 from support.placement import client_on, keys_of
 from support.resp import Push, encode, info_dict, split_line
 from support.wait import let_time_pass, wait_until
@@ -228,3 +229,14 @@ def test_a_broadcast_follows_the_write_that_it_outdates(new_server, line):
         tracker.read()
     tracker("PING")
     assert tracker.pushes == [invalidation(KEY)]
+
+
+@pytest.mark.parametrize(("shard", "messages_max"), [(0, 0), (1, 4)], ids=["same shard", "other shard"])
+def test_a_shard_sends_itself_no_message_for_a_receipt(new_server, shard, messages_max):
+    """The command and its reply travel, and so do the beginning and the end of the hold."""
+    server = new_server(shards=2)
+    publisher, subscriber = client_on(server, 0), client_on(server, shard)
+    subscriber("SUBSCRIBE", "news")
+    with counting(publisher) as counted:
+        assert [publisher("PUBLISH", "news", "x") for _ in range(50)] == [1] * 50
+    assert round(counted.messages / 50) <= messages_max

@@ -56,8 +56,8 @@ def test_slow_log_entries_are_not_counted(client):
 
 
 def test_multi_with_set_and_publish(client, subscribers):
-    """Four of the messages hold the reply until the subscriber's shard has sent the push."""
-    check_count(client, "MULTI SET PUBLISH", 8, multi("SET k v", "PUBLISH news x"), lambda reply: reply == ["OK", 1])
+    """Two of the messages hold the reply until the subscriber's shard has sent the push."""
+    check_count(client, "MULTI SET PUBLISH", 6, multi("SET k v", "PUBLISH news x"), lambda reply: reply == ["OK", 1])
 
 
 def test_watched_multi_with_set_and_publish(client, subscribers):
