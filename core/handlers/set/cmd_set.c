@@ -161,7 +161,7 @@ void cmd_srem(struct exec *x) {
     resp_int(x->out, removed);
 }
 
-/* Adds a member, creating the set if needed. Returns false if out of memory. */
+/* Adds a member, creating the set if needed, without an event. Returns false if out of memory. */
 static bool put_member(struct exec *x, struct key_view *kv, const struct set_member *member,
                        bool *is_added_out) {
     struct set_rules rules = cmd_set_rules(x);
@@ -172,7 +172,7 @@ static bool put_member(struct exec *x, struct key_view *kv, const struct set_mem
     if (exists)
         cmd_set_close(kv, set);
     else if (result == SET_ADDED)
-        key_put(kv, entry_new_object(kv->key, VALUE_SET, (uint8_t)set.encoding, set.object));
+        key_put_silently(kv, entry_new_object(kv->key, VALUE_SET, (uint8_t)set.encoding, set.object));
     else
         set_free(set);
     return result != SET_NO_MEMORY;
@@ -218,6 +218,12 @@ static void move_with_ttls(struct key_view *to, const struct set_member *member,
     struct key_view from;
     struct hash_item item;
     bool was_member = find_member(to, member, CMD_FIELDS_WRITE, &item);
+    bool is_new = to->entry == NULL;
+    if (is_new) {
+        struct set_rules rules = cmd_set_rules(x);
+        struct set set = set_new(member, 1, &rules);
+        key_put_silently(to, entry_new_object(to->key, VALUE_SET, (uint8_t)set.encoding, set.object));
+    }
     struct cmd_set_changes changes = cmd_set_put(to, (struct value_elements){&member->text, 1, 1}, expire_ms);
     mem_free(changes.members);
     if (changes.is_out_of_memory) {
@@ -226,6 +232,8 @@ static void move_with_ttls(struct key_view *to, const struct set_member *member,
     }
     (void)key_open_write(x, x->argv[1], &from);
     take_member(&from, member);
+    if (is_new)
+        exec_event(to, EVENT_NEW, "new");
     if (!was_member)
         exec_event(to, EVENT_SET, "sadd");
     if (expire_ms != HASH_NO_EXPIRE || changes.has_updates)
@@ -259,12 +267,15 @@ void cmd_smove(struct exec *x) {
         move_with_ttls(&to, &member, item.expire_ms);
         return;
     }
+    bool is_new = to.entry == NULL;
     if (!put_member(x, &to, &member, &is_added)) {
         cmd_reply_no_memory(x);
         return;
     }
     (void)key_open_write(x, x->argv[1], &from); /* creating `to` may have resized the keyspace */
     take_member(&from, &member);
+    if (is_new)
+        exec_event(&to, EVENT_NEW, "new");
     if (is_added) {
         effect_put(&to, 3, (struct bytes[]){BYTES_LIT("SADD"), to.key, member.text});
         exec_event(&to, EVENT_SET, "sadd");

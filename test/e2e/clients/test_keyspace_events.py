@@ -146,3 +146,9 @@ def test_a_script_that_is_retried_reports_each_event_once(new_server):
 def test_classes_are_listed_in_a_fixed_order(server, classes, shown):
     """Redis omits n, o and c beside A, which loses them in CONFIG REWRITE."""
     assert server.client().pipeline(("CONFIG", "SET", "notify-keyspace-events", classes), "CONFIG GET notify-keyspace-events")[1][1] == shown
+
+
+@pytest.mark.parametrize("line", ["SADD s m", "SADDEX s EX 100 MEMBERS 1 m"])
+def test_smove_reports_its_source_first(server, line):
+    events = Events(server, "EAn").of_last(f"FLUSHALL ; {line} ; SMOVE s k m")
+    assert events[:4] == ["srem s", "del s", "new k", "sadd k"]
