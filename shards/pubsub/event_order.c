@@ -3,7 +3,8 @@
  *   I1  An event is delivered when it is the first of its queue and of its chain, and its position is settled. Both
  *       orders are parts of the serial order, so events cannot wait for each other in a circle.
  *   I2  A *writer* exists while it has events or its question is away. It asks whenever its first event is not settled.
- *   I3  The question belongs to the coordinator from being sent until it returns. */
+ *   I3  The question belongs to the coordinator from being sent until it returns.
+ *   I4  A hold keeps its connection alive. While it lasts, no position after its own is settled. */
 #include "shards/pubsub/event_order.h"
 
 #include "core/base/dynarray.h"
@@ -19,6 +20,7 @@
 struct event_question {
     struct message message;
     struct reply_watch watch;
+    uint64_t position; /* that is asked for */
     unsigned origin;
 };
 
@@ -32,8 +34,16 @@ struct event_writer {
     struct event_question question;
 };
 
+struct event_hold {
+    struct message message;
+    struct hashtable_node node; /* in event_order.holds, while it is the first of its connection */
+    struct link link;           /* in a ring of the connection's holds, oldest first */
+    struct conn *conn;
+    struct push_cause waker;
+};
+
 void event_order_drain(struct shard *shard) {
-    SHARD_WAIT_UNTIL(shard, shard->event_order->writers.count == 0);
+    SHARD_WAIT_UNTIL(shard, shard->event_order->writers.count == 0 && shard->event_order->holds.count == 0);
 }
 
 static struct event_writer *event_find_writer(const struct event_order *order, uint64_t conn_id) {
@@ -53,12 +63,72 @@ bool event_order_must_wait(const struct event_order *order, const struct event_o
                                          event_find_last_of_key(order, rank->key_id) != NULL);
 }
 
+void event_order_set_waker(struct shard *shard, struct push_cause cause, bool is_pipelined) {
+    shard->event_order->waker = (struct event_order_rank){.cause = cause, .is_pipelined = is_pipelined};
+}
+
 /* ---- on the coordinator ---- */
+
+static struct event_hold *event_find_first_hold(const struct event_order *order, uint64_t conn_id) {
+    struct hashtable_node *node = hashtable_find(&order->holds, conn_id);
+    return node != NULL ? CONTAINER_OF(node, struct event_hold, node) : NULL;
+}
+
+static void event_on_release(struct shard *shard, struct message *message) {
+    struct event_hold *hold = CONTAINER_OF(message, struct event_hold, message);
+    struct hashtable *holds = &shard->event_order->holds;
+    if (event_find_first_hold(shard->event_order, hold->waker.conn_id) == hold) {
+        hashtable_remove(holds, &hold->node);
+        if (!link_is_empty(&hold->link))
+            hashtable_add(holds, &CONTAINER_OF(hold->link.next, struct event_hold, link)->node);
+    }
+    link_remove(&hold->link);
+    if (holds->count == 0)
+        hashtable_deinit(holds);
+    reply_watch_end_hold(hold->conn, hold->waker.position);
+    mem_free(hold);
+}
+
+struct event_hold *event_order_hold(struct shard *shard, struct conn *conn, struct push_cause *waker_out) {
+    if (shard->engine.ops.on_event == NULL || engine_has_all_keys(&shard->engine))
+        return NULL;
+    uint64_t end = conn->order.next;
+    while (end > conn->order.head && reply_order_is_filled(&conn->order, end - 1)) /* pushes may follow it */
+        end--;
+    if (end == conn->order.head || !reply_order_hold(&conn->order, end - 1))
+        return NULL;
+    *waker_out = (struct push_cause){conn->id, end - 1, shard->index};
+    struct event_hold *hold = mem_alloc_uncounted(sizeof *hold);
+    *hold = (struct event_hold){
+        .message.run = event_on_release, .node.hash = conn->id, .conn = conn, .waker = *waker_out};
+    struct event_hold *first = event_find_first_hold(shard->event_order, conn->id);
+    if (first != NULL) {
+        link_push_back(&first->link, &hold->link);
+    } else {
+        link_init_head(&hold->link);
+        hashtable_add(&shard->event_order->holds, &hold->node);
+    }
+    conn->in_flight++; /* I4 */
+    return hold;
+}
+
+void event_order_release(struct shard *shard, struct event_hold *hold) {
+    if (hold != NULL)
+        shard_send(shard, hold->waker.coordinator, &hold->message);
+}
 
 static void event_on_answer(struct shard *shard, struct message *message);
 
 static void event_on_reached(struct shard *shard, struct reply_watch *watch) {
     struct event_question *question = CONTAINER_OF(watch, struct event_question, watch);
+    const struct event_hold *hold = event_find_first_hold(shard->event_order, watch->conn_id);
+    if (hold != NULL)
+        watch->position = MIN_OF(watch->position, hold->waker.position); /* I4 */
+    if (watch->position < question->position) {
+        watch->position = question->position;
+        reply_watch_start(shard, watch);
+        return;
+    }
     question->message.run = event_on_answer;
     shard_send(shard, question->origin, &question->message);
 }
@@ -76,6 +146,7 @@ static void event_ask(struct shard *shard, struct event_writer *writer, struct p
     writer->question = (struct event_question){
         .message.run = event_on_question,
         .watch = {.conn_id = cause.conn_id, .position = cause.position, .on_reached = event_on_reached},
+        .position = cause.position,
         .origin = shard->index};
     shard_send(shard, cause.coordinator, &writer->question.message);
 }

@@ -14,6 +14,9 @@
  * have therefore all arrived (delivery.h). A queued event also keeps back the later events of its key. Running the
  * commands one at a time instead would let other clients into the pipeline.
  *
+ * **The events of a blocked client count as those of the write that wakes it**, its *waker*. If a later transaction
+ * serves the client, an *event hold* keeps back the waker's reply, and the events of its connection's later commands.
+ *
  * The caller holds the shard's baton. */
 #pragma once
 
@@ -21,7 +24,10 @@
 #include "core/ds/hashtable.h"
 #include "shards/runtime/request.h"
 
+struct conn;
+struct event_hold;
 struct shard;
+struct shard_set;
 
 /* What an event, or a message of a transaction, must follow. */
 struct event_order_rank {
@@ -42,13 +48,28 @@ struct event_order_item {
     bool follows_key; /* an earlier event of its key is queued */
 };
 
-/* shard->event_order; zero-initialize it. Fields are private. The queue is bounded by the commands in flight, because
- * their replies wait for it. */
+/* shard->event_order; zero-initialize it. Only `waker` and `stopped` are public. The queue is bounded by
+ * the commands in flight, because their replies wait for it. */
 struct event_order {
     struct hashtable writers; /* the connections with queued events, by ID */
     struct hashtable keys;
+    struct hashtable holds; /* the first hold of each of this shard's connections, by ID */
     uint64_t arrivals;
+    struct event_order_rank waker; /* while the shard serves blocked clients at its place; else all zero */
+    /* While a transaction serves them: its shards, else NULL. It hands events to those directly, because the events of
+     * a chain of moves come from several, and those of the subscribers' own shard would overtake its inbox. */
+    const struct shard_set *stopped;
 };
+
+/* Makes this command the waker of the clients that the shard serves. All zero ends that. */
+void event_order_set_waker(struct shard *shard, struct push_cause cause, bool is_pipelined);
+
+/* On the coordinator: holds the connection's last command, which has been routed and has no reply yet. Outputs that
+ * command. Returns NULL, and outputs nothing, if the order of events needs no hold. */
+struct event_hold *event_order_hold(struct shard *shard, struct conn *conn, struct push_cause *waker_out);
+
+/* On any shard, once the events have been caused. Takes the hold, which may be NULL. */
+void event_order_release(struct shard *shard, struct event_hold *hold);
 
 /* At shutdown: runs the event loop until no event is queued. */
 void event_order_drain(struct shard *shard);

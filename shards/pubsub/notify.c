@@ -267,9 +267,10 @@ static bool notify_distribute(struct shard *shard, const struct shard_set *shard
     header->fields_len = rest.len;
     struct receipt *receipt = receipt_issue(shard, header->cause);
     bool delivers_all = shard_stops_all(shard) && !(header->name != NULL && INJECTED(GLOBAL_EVENTS_QUEUE));
+    const struct shard_set *stopped = shard->event_order->stopped;
     bool is_full = false;
     SHARD_SET_FOR_EACH (to, shards) {
-        if (to != shard->index && !delivers_all) {
+        if (to != shard->index && !delivers_all && (stopped == NULL || !shard_set_has(stopped, to))) {
             is_full |= notify_collect(shard, to, header, text, rest, receipt);
             continue;
         }
@@ -282,6 +283,8 @@ static bool notify_distribute(struct shard *shard, const struct shard_set *shard
 
 /* The rank of what the running command causes, without a key. */
 static struct event_order_rank notify_rank(const struct shard *shard) {
+    if (shard->event_order->waker.cause.conn_id != 0)
+        return shard->event_order->waker;
     struct push_cause cause = shard_get_cause(shard);
     bool is_pipelined = shard->current != NULL && (shard->current->flags & REQUEST_IS_PIPELINED);
     return (struct event_order_rank){.cause = cause, .is_pipelined = is_pipelined && cause.conn_id != 0};

@@ -12,8 +12,8 @@
 #include "shards/pubsub/receipt.h"
 
 #include "core/base/mem.h"
+#include "shards/pubsub/reply_watch.h"
 #include "shards/request/inflight/request_keys.h"
-#include "shards/request/waiting/reply_limit.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
@@ -90,14 +90,8 @@ static void receipt_on_hold(struct shard *shard, struct message *message) {
 
 static void receipt_on_hold_end([[maybe_unused]] struct shard *shard, struct message *message) {
     struct receipt_hold *hold = CONTAINER_OF(message, struct receipt_hold, end);
-    struct conn *conn = hold->conn;
-    if (conn != NULL) {
-        reply_order_commit(&conn->order, hold->reply.position);
-        if (reply_order_release(&conn->order, &conn->out) && !conn->close_asap)
-            conn_schedule_flush(conn);
-        reply_check_resume(conn);
-        conn_release(conn, 1);
-    }
+    if (hold->conn != NULL)
+        reply_watch_end_hold(hold->conn, hold->reply.position);
     mem_free(hold);
 }
 

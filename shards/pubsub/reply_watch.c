@@ -1,10 +1,19 @@
 /* reply_watch.c: a list of watches, each compared with its connection's reply order. */
 #include "shards/pubsub/reply_watch.h"
 
+#include "shards/request/waiting/reply_limit.h"
 #include "shards/runtime/shard.h"
 
 void reply_watch_start(struct shard *shard, struct reply_watch *watch) {
     link_push_back(&shard->reply_watches->waiting, &watch->link);
+}
+
+void reply_watch_end_hold(struct conn *conn, uint64_t position) {
+    reply_order_commit(&conn->order, position);
+    if (reply_order_release(&conn->order, &conn->out) && !conn->close_asap)
+        conn_schedule_flush(conn);
+    reply_check_resume(conn);
+    conn_release(conn, 1);
 }
 
 /* Returns the first position that has not got as far as the watch requires. */

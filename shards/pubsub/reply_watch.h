@@ -11,6 +11,7 @@
 
 #include <stdint.h>
 
+struct conn;
 struct shard;
 
 struct reply_watch {
@@ -30,6 +31,9 @@ struct reply_watches {
 
 /* Takes the watch. on_reached is not called before this returns. */
 void reply_watch_start(struct shard *shard, struct reply_watch *watch);
+
+/* Ends a hold of reply_order_hold, sends the replies that it has kept back, and releases one in_flight reference. */
+void reply_watch_end_hold(struct conn *conn, uint64_t position);
 
 /* Ends the watches whose position has been reached. */
 void reply_watch_poll(struct shard *shard);

@@ -7,6 +7,8 @@
  *   I4  If the waking command's frame was reserved before other commands ran (after a lock wait, or in a transaction),
  *       I3 orders the client before them. That is correct for the ready key, which was locked, but not for other keys.
  *       A client can therefore use more keys only under their shard locks.
+ *   I5  Without logs it can use any free keys, on which the waker's connection may have run later commands. Its events
+ *       then do not count as the waker's, because those commands' events would wait for them in a circle.
  *
  * Redis checks every blocked client whenever the key changes. Basalt does so for streams, whose readers do not
  * compete; for other types it stops when the key is gone. While any client is blocked, a push costs one extra hash
@@ -23,6 +25,7 @@
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/multi_batch.h"
@@ -201,6 +204,12 @@ static enum retry_keys keys_for_retry(struct shard *shard, const struct wait_que
     return w->is_any_key ? RETRY_KEYS_READY : RETRY_KEYS_NONE;
 }
 
+/* True if no command that follows the waker can have used the keys with which the client is retried (I5). */
+static bool is_at_waker(const struct shard *shard, const struct blocked_client *w, enum retry_keys keys) {
+    return keys == RETRY_KEYS_READY || w->has_one_key || shard->wait_queue->group != NULL ||
+           key_locks_is_empty(&shard->locks) || holds_shard_lock(shard);
+}
+
 /* Leaves the key to a serving transaction that has these shards and its own. */
 static void make_pending(struct shard *shard, struct wait_queue_key *key, const struct shard_set *owners) {
     struct wait_queue *queue = shard->wait_queue;
@@ -249,6 +258,8 @@ static void retry_clients(struct shard *shard, struct wait_queue_key *key) {
         enum retry_keys keys = keys_for_retry(shard, entry);
         if (keys != RETRY_KEYS_NONE) {
             entry->seen = key->events;
+            if (!is_at_waker(shard, w, keys))
+                event_order_set_waker(shard, (struct push_cause){}, false);
             try_to_serve(shard, entry->part, keys == RETRY_KEYS_ALL ? NULL : &entry->name);
             continue;
         }

@@ -51,6 +51,7 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/inflight/request_keys.h"
@@ -100,7 +101,12 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
     if (UNLIKELY(has_woken)) {
         shard_update_clock(shard);
         uint64_t receipts = receipt_count(shard->receipts);
+        if (r->to.conn != NULL)
+            event_order_set_waker(shard,
+                                  (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator},
+                                  r->flags & REQUEST_IS_PIPELINED);
         wait_queue_serve_after(shard, r);
+        event_order_set_waker(shard, (struct push_cause){}, false);
         if (receipt_count(shard->receipts) != receipts) /* the served clients have caused pushes */
             receipt_hold_reply(shard, r);
     }

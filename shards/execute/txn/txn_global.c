@@ -28,6 +28,7 @@
 #include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate.h"
@@ -306,6 +307,7 @@ static void txn_global_serve_blocked(struct shard *owner) {
     mem_use_heap(owner->engine.heap);
     if (wait_queue_is_due(owner->wait_queue))
         wait_queue_serve(owner);
+    event_order_set_waker(owner, (struct push_cause){}, false);
     effect_reservation_leave(owner);
 }
 
@@ -396,7 +398,12 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         linked_keys_end_script(server);
     if (!is_done)
         txn_retry(shard, &txn->request);
-    txn_global_set_clock(shard, txn);                /* for the clients that it has unblocked */
+    txn_global_set_clock(shard, txn); /* for the clients that it has unblocked */
+    const struct reply_to *to = &txn->request.to;
+    for (unsigned i = 0; is_done && i < txn->part_count; i++)
+        event_order_set_waker(txn->parts[i].owner,
+                              (struct push_cause){to->conn->id, to->position, to->coordinator},
+                              txn->request.flags & REQUEST_IS_PIPELINED);
     if (is_done && request_may_write(&txn->request)) /* I4 */
         wait_queue_serve_together(server, &all, NULL, 0);
     for (unsigned i = 0; i < txn->part_count; i++)

@@ -32,6 +32,7 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/pubsub/tracking.h"
@@ -413,6 +414,14 @@ static void txn_on_request(struct shard *shard, struct callback *arrival) {
 
 /* ---- coordinator: running ---- */
 
+/* True if an owner may serve a blocked client, whose events must precede the reply (event_order.h). */
+static bool txn_may_cause_events(const struct shard *shard, const struct txn_lend *txn) {
+    for (unsigned k = 0; UNLIKELY(shard->engine.ops.on_event != NULL) && k < txn->set.key_count; k++)
+        if (txn->set.keys[k].is_ready)
+            return true;
+    return false;
+}
+
 /* Gives every owner its entries and effects (I4). */
 static void txn_return_keys(struct shard *shard, struct txn_lend *txn, bool wants_done) {
     /* Only a replica's shard stream links lent keys. They are marked here (linked_keys.h), because the next command may
@@ -519,7 +528,8 @@ static void txn_run(struct shard *shard, struct message *message) {
         wake_index_remove(shard->server, conn);
     publish_txn_end(shard, txn->request.publish);
     txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0, false);
-    bool wants_done = result == CALL_DONE && txn_awaits_owners(shard, txn);
+    bool wants_done =
+        result == CALL_DONE && (txn_awaits_owners(shard, txn) || txn_may_cause_events(shard, txn));
     txn_return_keys(shard, txn, wants_done);
     if (newly_blocked)
         blocking_begin(shard, newly_blocked); /* may send cancel messages, which must follow the parts */
@@ -558,10 +568,13 @@ static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
     effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_AFTER);
+    if (lend->wants_done)
+        event_order_set_waker(shard, lend->txn->cause, lend->txn->request.flags & REQUEST_IS_PIPELINED);
     if (lend->reservation.aof != NULL)
         wait_queue_serve_after(shard, &lend->txn->request);
     else
         wait_queue_serve_standalone(shard, &lend->txn->request);
+    event_order_set_waker(shard, (struct push_cause){}, false);
     effect_reservation_leave(shard);
 }
 

@@ -17,6 +17,7 @@
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/txn_counters.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/callback.h"
@@ -37,6 +38,8 @@ struct txn_serve {
     struct link due;        /* in the coordinator's wait_queue.due_txns */
     struct request request; /* stands for the blocked commands in the logs */
     struct wake_plan plan;
+    struct event_hold *hold; /* on the write that it follows, or NULL */
+    struct push_cause waker; /* that write; all zero without a hold */
     uint64_t id;
     atomic_uint pending;  /* the parts without their lock; without has_work, then those that still have it */
     atomic_bool has_work; /* some part has found pending keys when it got its lock */
@@ -46,6 +49,11 @@ struct txn_serve {
 };
 
 /* ---- running ---- */
+
+static void serve_free(struct shard *shard, struct txn_serve *txn) {
+    event_order_release(shard, txn->hold);
+    mem_free(txn);
+}
 
 static void serve_on_resume(struct shard *shard, struct message *message) {
     mem_free(message);
@@ -78,12 +86,16 @@ static void serve_clients(struct shard *shard, struct txn_serve *txn) {
     shard_update_clock(shard);
     for (struct serve_part *part = txn->parts; part < end; part++) {
         shard_set_clock(part->owner, shard->engine.now_us);
+        event_order_set_waker(part->owner, txn->waker, true);
+        part->owner->event_order->stopped = txn->hold != NULL ? &txn->plan.shards : NULL;
         effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
     }
     wait_queue_serve_together(shard->server, &txn->plan.shards, txn->plan.hashes, txn->plan.count);
     for (struct serve_part *part = txn->parts; part < end; part++) {
         mem_use_heap(part->owner->engine.heap);
         effect_reservation_leave(part->owner);
+        event_order_set_waker(part->owner, (struct push_cause){}, false);
+        part->owner->event_order->stopped = NULL;
         shard_send_collected(part->owner); /* before any reply */
     }
     for (struct serve_part *part = txn->parts; part < end; part++)
@@ -98,7 +110,7 @@ static void serve_clients(struct shard *shard, struct txn_serve *txn) {
 static void serve_on_end(struct shard *shard, struct message *message) {
     struct serve_part *part = CONTAINER_OF(message, struct serve_part, message);
     serve_unlock(part);
-    mem_free(part->txn);
+    serve_free(shard, part->txn);
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -165,7 +177,7 @@ static void serve_on_dismissed(struct shard *shard, struct message *message) {
     (void)effect_reservation_finish(shard, &part->reservation);
     serve_unlock(part);
     if (atomic_fetch_sub(&part->txn->pending, 1) == 1)
-        mem_free(part->txn);
+        serve_free(shard, part->txn);
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -190,7 +202,7 @@ static void serve_run_here(struct shard *shard, void *ctx) {
     struct serve_part *part = ctx;
     serve_clients(shard, part->txn);
     serve_unlock(part);
-    mem_free(part->txn);
+    serve_free(shard, part->txn);
 }
 
 static void serve_on_locked(struct shard *shard, struct lock_waiter *waiter) {
@@ -223,7 +235,7 @@ static void serve_on_arrival(struct shard *shard, struct callback *arrival) {
     struct serve_part *part = CONTAINER_OF(arrival, struct serve_part, arrival);
     struct txn_serve *txn = part->txn;
     if (serve_is_done(shard, txn)) {
-        mem_free(txn);
+        serve_free(shard, txn);
         return;
     }
     serve_enter(shard, part);
@@ -254,8 +266,11 @@ static struct txn_serve *serve_new(struct shard *shard, const struct wake_plan *
     return txn;
 }
 
-static void serve_begin(struct shard *shard, const struct wake_plan *plan) {
+/* `writer` is the connection whose last command the transaction follows, or NULL. */
+static void serve_begin(struct shard *shard, const struct wake_plan *plan, struct conn *writer) {
     struct txn_serve *txn = serve_new(shard, plan);
+    if (writer != NULL)
+        txn->hold = event_order_hold(shard, writer, &txn->waker);
     for (unsigned i = 0; i < txn->part_count; i++)
         outbox_add_callback(shard, txn->parts[i].owner->index, &txn->parts[i].arrival, i,
                             txn->part_count > 1 ? REQUEST_MAY_WRITE : 0);
@@ -296,9 +311,10 @@ bool txn_serve_prepare(const struct conn *conn, struct request *r, const struct 
 void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_plan *plan, bool is_needed) {
     if (LIKELY(plan->count == 0))
         return;
+    bool is_client = conn->host == &shard->host;
     if (is_needed)
-        serve_begin(shard, plan);
-    if (conn->host != &shard->host) /* a primary's stream wakes only readers, which take nothing away */
+        serve_begin(shard, plan, is_client ? conn : NULL);
+    if (!is_client) /* a primary's stream wakes only readers, which take nothing away */
         return;
     struct blocking_conn *writer = blocking_conn_get(conn);
     writer->wakes_until = conn->order.next;
@@ -313,5 +329,5 @@ void txn_serve_run_due(struct shard *shard) {
         return;
     if (gate_is_loading(shard->server) || gate_check(shard, GATE_FOR_UNBLOCKED, CMD_WRITE, NULL) == GATE_WAIT)
         return;
-    serve_begin(shard, &(struct wake_plan){.shards = queue->pending_owners});
+    serve_begin(shard, &(struct wake_plan){.shards = queue->pending_owners}, NULL);
 }

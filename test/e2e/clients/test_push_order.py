@@ -3,7 +3,9 @@
 The simulator's workloads `caches` and `events` explore the interleavings.
 """
 
+import itertools
 import select
+import shlex
 import socket
 
 import pytest
@@ -198,6 +200,48 @@ def test_events_of_one_client_come_in_order(new_server):
         other.send("DEL", KEY)
         assert is_silent(server, subscriber)
     assert [subscriber.read()[2][-3:] for _ in range(3)] == [b"set", b"set", b"del"]
+
+
+MOVE = "lpush p, lpop q, del q"
+SERVED = [  # the blocked commands, the writes that wake them, and the events of both
+    ("BLPOP q 0", "RPUSH q 1", "rpush q, lpop q, del q"),
+    ("BLPOP p q 0", "RPUSH q 1", "rpush q, lpop q, del q"),
+    ("BLMOVE q p LEFT LEFT 0", "RPUSH q 1", f"rpush q, {MOVE}"),
+    ("BLMOVE q p LEFT LEFT 0", "RPUSH q 1 ; DEL p", f"rpush q, {MOVE}, del p"),
+    ("BLMOVE q p LEFT LEFT 0", "MULTI ; RPUSH q 1 ; SET r 1 ; EXEC", f"rpush q, set r, {MOVE}"),
+    ("BLMOVE q p LEFT LEFT 0", "MULTI ; RPUSH q 1 ; DBSIZE ; EXEC", f"rpush q, {MOVE}"),
+    ("BLMOVE q p LEFT LEFT 0", "EVAL \"redis.call('rpush', ARGV[1], 1)\" 0 q", f"rpush q, {MOVE}"),
+    ("BLPOP q 0", "RPUSH r 1 ; RENAME r q", "rpush r, rename_from r, rename_to q, lpop q, del q"),
+    (
+        "BLMOVE q p LEFT LEFT 0 ; BLMOVE p r LEFT LEFT 0",
+        "RPUSH q 1",
+        f"rpush q, {MOVE}, lpush r, lpop p, del p",
+    ),
+]
+
+
+@pytest.mark.parametrize("blocked, writes, expected", SERVED)
+def test_events_of_a_served_client_follow_the_write_that_wakes_it(new_server, blocked, writes, expected):
+    server = start(new_server, {"notify-keyspace-events": "EA"})
+    writer, workers = client_on(server, 0), [client_on(server, 1) for _ in blocked.split(" ; ")]
+    subscribers = [client_on(server, shard) for shard in range(SHARDS)]
+    for subscriber in subscribers:
+        subscriber("PSUBSCRIBE", "*")
+    tags = [keys_of(shard, SHARDS)[0] for shard in range(SHARDS)]
+    names = ["job", "q", "p", "r", "after"]
+    writes, expected = f"SET job 1 ; {writes} ; SET after 1", f"set job, {expected}, set after".split(", ")
+    for number, (job, q, p) in enumerate(itertools.product(tags, repeat=3)):
+        keys = {name: f"{name} {{{tag}}}{number}" for name, tag in zip(names, (job, q, p, job, job), strict=True)}
+        for worker, line in zip(workers, blocked.split(" ; "), strict=True):
+            worker.send(*(keys.get(word, word) for word in line.split()))
+        wait_until(lambda: info_dict(writer("INFO", "clients"))["blocked_clients"] == str(len(workers)))
+        lines = [shlex.split(line) for line in writes.split(" ; ")]
+        writer.send_raw(b"".join(encode(*(keys.get(word, word) for word in line)) for line in lines))
+        for client in [writer] * len(lines) + workers:
+            client.reply()
+        for subscriber in subscribers:
+            messages = [subscriber.read() for _ in expected]
+            assert [(m[2].split(b":")[1] + b" " + m[3].split()[0]).decode() for m in messages] == expected, keys
 
 
 @pytest.mark.parametrize("shards", [1, SHARDS])
