@@ -295,6 +295,8 @@ void blocking_tick(struct shard *shard) {
 }
 
 int64_t blocking_next_ns(const struct blocking *blocking) {
+    if (blocking->wheel.count == 0)
+        return INT64_MAX;
     uint64_t at_ms = timer_wheel_next(&blocking->wheel);
     return at_ms < INT64_MAX / NS_PER_MS ? (int64_t)at_ms * NS_PER_MS : INT64_MAX;
 }

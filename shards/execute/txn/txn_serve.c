@@ -321,7 +321,7 @@ void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_
     writer->woken_hash = plan->hashes[0];
 }
 
-void txn_serve_run_due(struct shard *shard) {
+ATTR_NOINLINE static void serve_run_due(struct shard *shard) {
     struct wait_queue *queue = shard->wait_queue;
     LINK_FOR_EACH_SAFE (struct txn_serve, txn, &queue->due_txns, due)
         serve_try_run(shard, txn);
@@ -330,4 +330,9 @@ void txn_serve_run_due(struct shard *shard) {
     if (gate_is_loading(shard->server) || gate_check(shard, GATE_FOR_UNBLOCKED, CMD_WRITE, NULL) == GATE_WAIT)
         return;
     serve_begin(shard, &(struct wake_plan){.shards = queue->pending_owners}, NULL);
+}
+
+void txn_serve_run_due(struct shard *shard) {
+    if (UNLIKELY(!link_is_empty(&shard->wait_queue->due_txns) || wait_queue_has_pending(shard->wait_queue)))
+        serve_run_due(shard);
 }

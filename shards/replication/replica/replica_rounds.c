@@ -443,7 +443,7 @@ static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
         shard_send(shard, 0, &rounds->message);
 }
 
-void replica_rounds_run(struct shard *shard, bool may_route) {
+ATTR_NOINLINE static void run_rounds(struct shard *shard, bool may_route) {
     const struct replica_shard *local = shard->as_replica;
     if (local->coordinated != NULL)
         begin_checking(shard, local->coordinated);
@@ -453,6 +453,11 @@ void replica_rounds_run(struct shard *shard, bool may_route) {
         else if (local->task == NULL || !run_task(shard, local->task, may_route))
             return;
     }
+}
+
+void replica_rounds_run(struct shard *shard, bool may_route) {
+    if (UNLIKELY(shard->as_replica->coordinated != NULL || shard->as_replica->task != NULL))
+        run_rounds(shard, may_route);
 }
 
 /* ---- shard 0 ---- */

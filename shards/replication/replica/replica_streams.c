@@ -199,9 +199,14 @@ void replica_streams_trim(struct shard *shard) {
     buf_trim(&shard->as_replica->input_frame);
 }
 
-void replica_streams_run(struct shard *shard) {
+ATTR_NOINLINE static void run_streams(struct shard *shard) {
     LINK_FOR_EACH_SAFE (struct replica_stream, stream, &shard->as_replica->streams, link)
         run_stream(shard, stream);
+}
+
+void replica_streams_run(struct shard *shard) {
+    if (UNLIKELY(!link_is_empty(&shard->as_replica->streams)))
+        run_streams(shard);
 }
 
 int64_t replica_streams_due_ms(const struct shard *shard) {

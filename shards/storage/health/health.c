@@ -111,7 +111,7 @@ void health_configure(struct server *server, const struct config *config) {
                      bit(HEALTH_LINK_DOWN, config_replication(config)->replica_serve_stale_data));
 }
 
-void health_set(struct server *server, enum health_reason reason, bool is_present) {
+ATTR_LINK_INLINE void health_set(struct server *server, enum health_reason reason, bool is_present) {
     atomic_uint *reported = &server->health->reported;
     unsigned mask = bit(reason, true);
     if (LIKELY((atomic_load(reported) & mask) == bit(reason, is_present)))
