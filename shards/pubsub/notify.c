@@ -324,7 +324,7 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
     if (!is_incidental)
         header.rank = notify_rank(shard);
     uint64_t hash = keyhash_hash(event->key, shard->engine.hash_seed);
-    header.rank.key_id = hash + (uint64_t)event->db;
+    header.rank.key_id = hash;
     bool is_full = notify_distribute(shard, &subscribed, &header, event->key, event->fields);
     receipt_note_key(shard, hash);
     if (is_full || !shard->pubsub->is_collecting)

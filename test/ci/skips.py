@@ -14,6 +14,7 @@ LOOP = "mkfs.ext4 -q /tmp/image 4M; mkdir /tmp/volume; mount -o loop /tmp/image 
 # A pattern of the skip's reason, and a shell command. The skip is accepted only where that command fails.
 ALLOWED = (
     (r"needs a server with injected bugs", '[ -n "${BASALT_INJECTED_SERVER:-}" ]'),
+    (r"^known fault: ", ALWAYS),  # a strict xfail, which fails once the fault is fixed
     (r"runs in the long tier", '[ "${BASALT_LONG:-1}" != 1 ]'),
     (r"^not a release build|^sanitizers ", 'case $BASALT_SERVER in */release/*) ;; *) false ;; esac'),
     (r"^needs Redis 8\.8|^no other servers are installed|^got empty parameter set .{1,6}peer\b", "command -v micromamba"),

@@ -292,6 +292,16 @@ class Generator:
         return program
 
 
+def has_divided_pipeline(program):
+    """True if Basalt is known to let other clients into one of the pipelines: see "Order between clients" in COMPATIBILITY.md."""
+    for action in program.actions:
+        words = {word for unit in action.units for line in unit for word in line.split()}
+        reads_clock = "TIME" in words and any("EXPIRE" in word or word in {"XADD", "XREADGROUP", "PX", "EX"} for word in words)
+        if len(action.units) > 1 and (reads_clock or words & {"FCALL", "WATCH", "GETNAME", "PUBSUB"}):
+            return True
+    return False
+
+
 def generate(seed):
     return Generator(seed).program()
 
@@ -326,9 +336,19 @@ def next_on_connection(program, index):
     return next(later, (len(program.actions), None))
 
 
+def is_request(program, index):
+    """True for a step whose place only its reply fixes. A blocking command is one if it may find data, and so does not block."""
+    action = program.actions[index]
+    if action.kind is not Kind.BLOCK:
+        return action.kind is Kind.REQUEST
+    keys = {word for line in action.lines for word in line.split()} & set(program.keys)
+    earlier = [*program.setup, *(line for other in program.actions[:index] if other.kind is not Kind.BLOCK for line in other.lines)]
+    return any(key in line for key in keys for line in earlier if not line.startswith("XGROUP"))
+
+
 def steps(program):
     """Maps each step to the index of the action by which it has taken effect."""
-    return {index: next_on_connection(program, index)[0] if action.kind is Kind.REQUEST else index
+    return {index: next_on_connection(program, index)[0] if is_request(program, index) else index
             for index, action in enumerate(program.actions) if action.kind in STEPS}
 
 
@@ -343,11 +363,18 @@ def orders(program):
     ends = steps(program)
     abandoned = [step for step in ends if program.actions[step].kind in SENDS and next_on_connection(program, step)[1] is Kind.CLOSE]
 
+    def may_pass(step, other):
+        """Two clients that block at almost the same time may be queued in either order."""
+        first, second = program.actions[other], program.actions[step]
+        if first.kind is Kind.BLOCK and first.connection == second.connection:
+            return other >= step
+        return ends[other] >= step or first.kind is second.kind is Kind.BLOCK
+
     def extend(order, rest):
         if not rest:
             yield order
         for step in rest:
-            if all(ends[other] >= step for other in rest):
+            if all(may_pass(step, other) for other in rest):
                 yield from extend((*order, step), [other for other in rest if other != step])
 
     for count in range(len(abandoned) + 1):

@@ -39,7 +39,8 @@ CLUSTER_FORMS = {f"cluster|{form.split()[0].lower()}": f"CLUSTER ADDSLOTSRANGE 0
 # All that grows with the shards. reason: (the costs that grow, patterns of commands and of jobs)
 GROWING = {
     "works on all keys, at one point of the serial order": (
-        "messages work", "flushall flushdb swapdb keys rm bless|scan debug memory|purge memory|prefixes ts.mget ts.mrange ts.mrevrange ts.queryindex job:lazy-freeing"),
+        "messages work", "flushall flushdb swapdb keys scan rm bless|scan debug memory|purge memory|prefixes ts.mget ts.mrange ts.mrevrange ts.queryindex job:lazy-freeing"),
+    "reads all shards in its pipeline's multicast; alone, it needs no message (test_polling.py)": ("messages", "dbsize randomkey"),
     "each shard indexes its own documents, with its own copy of the definition": (
         "messages work memory", "ft.create ft.alter ft.alias* ft.drop* ft._list ft.info ft.search ft.aggregate ft.hybrid ft.profile ft.tagvals ft.cursor|del job:indexing"),
     "changes a setting that each shard reads without synchronisation": (

@@ -39,6 +39,12 @@ static bool audience_is_always_there(const struct command *command) {
            (command->group == GROUP_STREAM && (command->flags & CMD_DENYOOM));
 }
 
+/* True for a write that may take what a blocking command has come for. Blocking commands themselves are ordered by
+ * their wait queues. */
+static bool audience_competes(const struct command *command) {
+    return (command->group == GROUP_LIST || command->group == GROUP_ZSET) && !(command->flags & CMD_BLOCKING);
+}
+
 unsigned audience_kinds_of(const struct command *command) {
     if (command == NULL)
         return 0;
@@ -52,7 +58,8 @@ unsigned audience_kinds_of(const struct command *command) {
         return AUDIENCE_BLOCKED | AUDIENCE_EVENTS | AUDIENCE_SUBSCRIBED;
     unsigned kinds = command->flags & CMD_BLOCKING ? AUDIENCE_ANNOUNCES : 0;
     if (command->flags & CMD_WRITE)
-        kinds |= AUDIENCE_EVENTS | (wake_index_may_wake(command) ? AUDIENCE_BLOCKED : 0);
+        kinds |= AUDIENCE_EVENTS |
+                 (audience_competes(command) || wake_index_may_wake(command) ? AUDIENCE_BLOCKED : 0);
     return kinds;
 }
 

@@ -6,7 +6,7 @@
  *
  *   command                                     waits
  *   PUBLISH, XADD, PUBSUB, CLIENT LIST          always
- *   LPUSH, ZADD, RENAME (wake_index_may_wake)   once any client has used a command that may block
+ *   a write of a list or sorted set; RENAME     once any client has used a command that may block
  *   any write                                   while keyspace events report writes
  *   a script that may write                     in each of these cases, and once any client has subscribed
  *

@@ -56,7 +56,7 @@ static bool is_info_value(struct bytes text) {
     return true;
 }
 
-static void note_forecast(const struct shard *shard, uint64_t conn_id, struct bytes refusal) {
+static void note_forecast(struct shard *shard, uint64_t conn_id, struct bytes refusal) {
     struct repl_sentinels *kept = &shard->server->repl.role->sentinels;
     int64_t now_ms = repl_now_ms(shard);
     pthread_mutex_lock(&kept->mutex);
@@ -67,10 +67,11 @@ static void note_forecast(const struct shard *shard, uint64_t conn_id, struct by
         buf_put_bytes(&kept->refusal, bytes_of(refusal.ptr, MIN_OF(refusal.len, (size_t)REFUSAL_BYTES_MAX)));
     }
     pthread_mutex_unlock(&kept->mutex);
+    repl_wake_shard(shard, 0); /* INFO reuses the lines of a shard that has not run (info_publish.c) */
 }
 
 bool repl_sentinels__command(struct exec *x) {
-    const struct shard *shard = x->host;
+    struct shard *shard = x->host;
     bool is_forecast = x->argc == 3 && bytes_is_word(x->argv[1], "forecast");
     if (!is_forecast && (x->argc != 3 || !bytes_is_word(x->argv[1], "supervise")))
         return false;

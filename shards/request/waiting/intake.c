@@ -109,9 +109,13 @@ void intake__begin_pass(struct shard *shard) {
 
 void intake__end_pass(struct shard *shard) {
     struct intake *intake = shard->intake;
-    LINK_FOR_EACH_SAFE (struct intake_conn, c, &intake->debts, debt_link)
+    intake->has_deadlines = false;
+    LINK_FOR_EACH_SAFE (struct intake_conn, c, &intake->debts, debt_link) {
         if (intake_review_debt(c))
             link_remove(&c->debt_link);
+        else
+            intake->has_deadlines |= c->debt_deadline_ms != 0;
+    }
     if (intake->passes_left == 0)
         return;
     intake_set_limits(intake);

@@ -66,6 +66,7 @@ struct intake {
     unsigned passes_left;          /* until the watch ends; 0: the shard does not publish */
     uint64_t received;             /* what `done` would be without debts */
     uint64_t limits[INTAKE_RANKS]; /* what the debts allowed `done` to be when a pass began or ended */
+    bool has_deadlines;            /* some debt had one at the end of the last pass */
     struct link debts;             /* oldest first */
     struct io_sleep_watcher watcher;
 };
@@ -83,9 +84,13 @@ static inline void intake_begin_pass(struct shard *shard) {
         intake__begin_pass(shard);
 }
 
-/* True while a debt may end without any event, so that the shard must not sleep for long. */
 static inline bool intake_has_debts(const struct shard *shard) {
     return UNLIKELY(!link_is_empty(&shard->intake->debts));
+}
+
+/* True while a debt may end without any event, so that the shard must not sleep for long. */
+static inline bool intake_has_deadlines(const struct shard *shard) {
+    return intake_has_debts(shard) && shard->intake->has_deadlines;
 }
 
 /* Call when the commands that the poll has received are sent to their owners. */

@@ -85,10 +85,11 @@
 #include <stdio.h>
 
 enum {
-    EVENT_LOOP_SPINS = 400,            /* inbox checks for outstanding replies: about 20 us */
-    EVENT_LOOP_EXCHANGE_PASSES = 8,    /* the most passes of step 4 */
-    EVENT_LOOP_BACKLOG_MESSAGES = 8,   /* a pass that has run this many is followed by another */
-    EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether suspended commands may continue */
+    EVENT_LOOP_SPINS = 400,                /* inbox checks for outstanding replies: about 20 us */
+    EVENT_LOOP_EXCHANGE_PASSES = 8,        /* the most passes of step 4 */
+    EVENT_LOOP_BACKLOG_MESSAGES = 8,       /* a pass that has run this many is followed by another */
+    EVENT_LOOP_FENCED_NS = 50 * NS_PER_MS, /* between checks whether a fence is waived */
+    EVENT_LOOP_STALLED_NS = NS_PER_MS,     /* between checks whether suspended commands may continue */
 };
 
 static const int64_t EVENT_LOOP_SLEEP_NS_MAX =
@@ -159,9 +160,10 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = MIN_OF(aof_next_ns(shard), at_ns);
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_FAILOVER) ||
         conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard) ||
-        intake_wait_is_running(shard) || intake_has_debts(shard) ||
-        !link_is_empty(&shard->wait_queue->due_txns))
+        intake_has_deadlines(shard) || !link_is_empty(&shard->wait_queue->due_txns))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
+    if (intake_wait_is_running(shard)) /* nobody wakes the shard when a script becomes busy */
+        at_ns = MIN_OF(now_ns + EVENT_LOOP_FENCED_NS, at_ns);
     at_ns = MIN_OF(replication_next_ns(shard), at_ns);
     return MIN_OF(at_ns - now_ns, EVENT_LOOP_SLEEP_NS_MAX);
 }

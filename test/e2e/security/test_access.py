@@ -178,7 +178,7 @@ def test_scan_does_not_continue_on_the_next_shard_after_losing_its_permission(si
     user = site.user(0)
     site.admin("MSET", site.keys[1], 1, site.keys[2], 1)  # SCAN would skip an empty shard
     with stalled(site.server, 1):
-        for client, command in ((user, "SCAN 0"), (site.admin, "ACL SETUSER u -scan")):
+        for client, command in ((user, "SCAN 1"), (site.admin, "ACL SETUSER u -scan")):  # the first cursor of shard 1
             client.send(*command.split())
             settle(site.witnesses[0])
     assert site.admin.read() == "OK"

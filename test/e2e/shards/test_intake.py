@@ -100,6 +100,12 @@ def test_a_later_pop_does_not_take_the_job_of_a_worker(race):
     assert race.first.reply() == [KEY.encode(), b"job"]
 
 
+def test_a_later_pop_does_not_take_the_job_that_a_worker_has_come_for(race):
+    race.observer.pipeline(f"BLPOP {OTHER} 0.001", f"LPUSH {KEY} job")
+    assert race.run(race.sends(f"BLPOP {KEY} 0"), f"LPOP {KEY}") == [None]
+    assert race.first.reply() == [KEY.encode(), b"job"]
+
+
 @pytest.mark.parametrize("order", [1, -1], ids=["late first", "late second"])
 def test_workers_are_served_in_the_order_of_their_arrival(race, order):
     workers = [race.first, race.second][::order]
