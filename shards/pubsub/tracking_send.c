@@ -11,7 +11,7 @@
  *
  *   GET k is on its way back    invalidate [k]    "old"    invalidate [k]
  *
- * Without REDIRECT, what the client's own command has caused only follows that command's reply, as in Redis.
+ * What the receiver's own command has caused only follows that command's reply, as in Redis.
  *
  * With REDIRECT, the reply and the invalidation take different sockets. To follow a reply then means to be forwarded
  * once that has been handed to the kernel. */
@@ -36,6 +36,7 @@ struct tracking_redirect {
     uint64_t to;     /* the client ID of the redirect target */
     uint64_t from;   /* the client ID of the tracking client */
     unsigned to_shard, from_shard;
+    struct push_cause cause; /* the command that has changed the keys */
     size_t len;
     char keys[]; /* a RESP array of `len` bytes; empty: all keys */
 };
@@ -146,8 +147,12 @@ static void tracking_on_redirect(struct shard *shard, struct message *message) {
         shard_send(shard, redirect->from_shard, &redirect->message);
         return;
     }
+    struct push_cause outer = shard->cause;
+    shard->cause = redirect->cause;
     if (conn->proto >= 3 || conn_is_subscribed(conn))
-        tracking_push(shard, conn, bytes_of(redirect->keys, redirect->len), TRACKING_AHEAD);
+        tracking_push(shard, conn, bytes_of(redirect->keys, redirect->len),
+                      redirect->cause.conn_id == conn->id ? TRACKING_BEHIND : TRACKING_AHEAD);
+    shard->cause = outer;
     mem_free(redirect);
 }
 
@@ -170,6 +175,7 @@ static struct tracking_redirect *tracking_redirect_new(const struct shard *shard
                                            .from = conn->id,
                                            .to_shard = client->redirect_shard,
                                            .from_shard = shard->index,
+                                           .cause = shard_get_cause(shard),
                                            .len = keys.len};
     if (keys.len)
         memcpy(redirect->keys, keys.ptr, keys.len);

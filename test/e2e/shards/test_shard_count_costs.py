@@ -116,7 +116,7 @@ def test_publish_beside_many_channels_and_other_patterns(sharded, first):
     def publish():
         assert first("PUBLISH", f"{next(names)}:channel:0", "x") == 1
 
-    assert messages(first, publish) == 2
+    assert messages(first, publish) == 4  # there and back, and then a hold and a release (receipt.h)
 
 
 def test_subscriptions_of_one_iteration_share_a_round(sharded, first):
@@ -144,7 +144,7 @@ def test_keyspace_events_of_a_batch_share_a_message(sharded, first):
         first("MSET", *[word for key in keys for word in (key, "v")])
         assert [subscriber.read()[2].decode() for _ in keys] == keys
 
-    assert messages(first, write) == 3
+    assert messages(first, write) == 6  # three of them make the reply wait for the events (receipt.h)
 
 
 @pytest.mark.parametrize("shards", [2, 16, 64])

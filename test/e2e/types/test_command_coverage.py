@@ -58,7 +58,7 @@ def words_of_script(path):
 @functools.cache
 def used():
     names = set()
-    sources = [words_of_python(path) for directory in ("e2e", "compat", "crash") for path in (TEST / directory).rglob("*.py")
+    sources = [words_of_python(path) for directory in ("e2e", "compat", "crash", "support") for path in (TEST / directory).rglob("*.py")
                if path != Path(__file__)]
     sources += [words_of_script(path) for path in (TEST / "compat/scripts").glob("*.txt")]
     for source in sources:
