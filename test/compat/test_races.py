@@ -8,7 +8,17 @@ import itertools
 import random
 
 import pytest
-from race_program import FAULT_EVERY, Action, Fault, Kind, Program, generate, has_divided_pipeline, orders, possible
+from race_program import (
+    FAULT_EVERY,
+    Action,
+    Fault,
+    Kind,
+    Program,
+    generate,
+    has_divided_pipeline,
+    orders,
+    possible,
+)
 from race_verdict import Judge, sign_test
 
 PROGRAMS = FAULT_EVERY * len(Fault) // 2  # so two configurations in a row have each fault once

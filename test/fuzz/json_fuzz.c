@@ -49,7 +49,7 @@ static void check_match(struct json_doc doc, const struct json_matches *matches,
     json_matches_place(matches, nth, &place);
     must(json_doc_find(doc, &place) == matches->at[nth].value);
     json_path_put_place(&text, &place);
-    must(find(doc, buf_bytes(&text), true, &again));
+    must(find(doc, buf_bytes(&text), &again));
     must(again.count == 1 && again.at[0].value == matches->at[nth].value);
     json_matches_deinit(&again);
     buf_deinit(&text);
