@@ -123,6 +123,7 @@ static void fuzz_run(struct fuzz_server *server, int function, bool is_function,
     server->calls = 0;
     server->hooks = 0;
     script_vm_run(server->vm, &run, function, COUNT_OF(keys), keys, COUNT_OF(args), args);
+    buf_deinit(&run.new_settings);
     must(run.stop != SCRIPT_NEEDS_RETRY);
     must(resp_reply_skip(buf_bytes(reply)) == reply->len);
 }

@@ -4,8 +4,11 @@
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/receipt.h"
+#include "shards/pubsub/subscriber_index.h"
 #include "shards/request/stats/commandlog.h"
 #include "shards/request/stats/monitor.h"
 #include "shards/request/stats/stats.h"
@@ -18,6 +21,9 @@ static const struct bytes publish[] = {{"PUBLISH", 7}, {"news", 4}, {"x", 1}};
 struct stage {
     struct shard *shard;
     struct pubsub pubsub;
+    struct subscriber_index subscribers;
+    struct receipts receipts;
+    struct event_order event_order;
     struct stats stats;
     struct commandlog commandlog;
     struct repl_log repl_log;
@@ -33,6 +39,15 @@ struct stage {
 static void stage_begin(struct stage *s) {
     *s = (struct stage){.shard = mem_zalloc_aligned(sizeof *s->shard, CACHE_LINE_BYTES)};
     s->shard->server = mem_zalloc_aligned(sizeof *s->shard->server, CACHE_LINE_BYTES);
+    s->shard->server->shards = &s->shard;
+    s->shard->server->shard_count = 1;
+    s->shard->server->is_stopping = true; /* no event loop would confirm a receipt */
+    s->shard->server->subscribers = &s->subscribers;
+    subscriber_index_init(&s->subscribers, 1, 0);
+    subscriber_index_add(&s->subscribers, TOPIC_CHANNELS, publish[1], 0);
+    s->shard->receipts = &s->receipts;
+    receipt_init(&s->receipts);
+    s->shard->event_order = &s->event_order;
     s->shard->pubsub = &s->pubsub;
     s->shard->stats = &s->stats;
     s->shard->commandlog = &s->commandlog;
@@ -63,6 +78,9 @@ static void stage_end(struct stage *s) {
     topics_free_subscriptions(&s->client.conn);
     buf_deinit(&s->client.conn.out);
     pubsub_deinit(s->shard->pubsub);
+    receipt_deinit(&s->receipts);
+    subscriber_index_remove(&s->subscribers, TOPIC_CHANNELS, publish[1], 0);
+    subscriber_index_deinit(&s->subscribers);
     mem_free(s->shard->server);
     mem_free(s->shard);
 }
