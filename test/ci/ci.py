@@ -671,9 +671,7 @@ class Tier:
     release_target: str = "basalt-server"
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
     # Its four checks of pointers would take a third of the remaining time, and ASan finds the invalid accesses without them.
-    # ASan's checks are calls instead of inline code. That saves another fifth, and makes the tests up to a fifth slower.
-    asan_flags: str = ("-fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow "
-                       "--param=asan-instrumentation-with-call-threshold=0")
+    asan_flags: str = "-fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow"
     asan_seeds: int = 5  # per simulator
     asan_share: str = "0.1"  # like dev_share
     asan_omits: str = "regression"  # a label of tests that the dev stage runs too: cmake/tests.cmake
