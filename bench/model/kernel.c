@@ -223,13 +223,11 @@ static void update_clock(struct kernel_io *k, int64_t now) {
     k->base.wall_ms = WALL_START_MS + now / (1000 * US);
 }
 
-/* A watched sleep makes two more system calls. */
 static void kernel_sleep(struct kernel_io *k, int64_t timeout_ns) {
     struct io_sleep_watcher *watcher = k->base.watcher;
     struct core *core = k->core;
     if (watcher != NULL) {
         watcher->on_sleep(watcher);
-        machine_spend(core, SPENT_KERNEL, 2 * COST_ENTER);
         machine_sync(core, 0);
     }
     if (next_event(k) > core->now) {

@@ -130,13 +130,14 @@ bool io_has_input(const struct io *io);
 bool io_has_new_receiver(const struct io *io);
 
 /* The two functions are called on the owner's thread, inside a poll that has no event so far. Between them, the poll
- * sleeps and receives nothing, so io_has_input shows all input that no earlier poll has received. */
+ * sleeps, and io_has_input shows the input that no earlier poll has received. With io_uring, it misses that for the
+ * moment in which the kernel receives it (io_uring.c). */
 struct io_sleep_watcher {
     void (*on_sleep)(struct io_sleep_watcher *watcher);
     void (*on_wake)(struct io_sleep_watcher *watcher);
 };
 
-/* Borrows the watcher for the next poll. If that is io_poll and sleeps, it makes up to two more system calls. */
+/* Borrows the watcher for the next poll. If that is io_poll and sleeps, it may make one more system call. */
 void io_watch_sleep(struct io *io, struct io_sleep_watcher *watcher);
 
 /* ---- clocks ---- */

@@ -37,13 +37,9 @@ static void arm_wake(struct uring *u) {
 }
 
 static void uring_wake(struct io *io) {
-    const struct uring *u = uring_of(io);
-    /* This can fail only after 2^64 - 2 wakes. */
-    (void)eventfd_write(atomic_load(&u->is_at_doorbell) ? u->doorbell_fd : u->wake_fd, 1);
-}
-
-static bool uring_has_input(const struct io *io) {
-    return io_uring_doorbell__has_input(CONTAINER_OF(io, struct uring, base));
+    const uint64_t one = 1;
+    ssize_t n = write(uring_of(io)->wake_fd, &one, sizeof one);
+    (void)n; /* can fail only after 2^64 - 2 wakes */
 }
 
 /* ---- event loop ---- */
@@ -64,6 +60,31 @@ static unsigned reap(struct uring *u) {
     return events;
 }
 
+/* When a socket becomes readable, the kernel sets IORING_SQ_TASKRUN, which any thread can read. But it clears that flag
+ * before it runs the receive, and posts the completion afterwards. For that moment, the input cannot be seen.
+ *
+ * Sleeping in ppoll would avoid this. But Linux may signal the ring's descriptor, or a registered eventfd, only after
+ * an RCU grace period, which delays every request by many milliseconds. */
+static bool uring_has_input(const struct io *io) {
+    const struct io_uring *ring = CONTAINER_OF(io, struct uring, base)->ring;
+    return (io_uring_smp_load_acquire(ring->sq.kflags) & (IORING_SQ_CQ_OVERFLOW | IORING_SQ_TASKRUN)) != 0 ||
+           io_uring_smp_load_acquire(ring->cq.ktail) != io_uring_smp_load_acquire(ring->cq.khead);
+}
+
+/* Submits first, because a receive that is not submitted sets no flag. */
+ATTR_NOINLINE static void sleep_watched(struct uring *u, int64_t timeout_ns) {
+    struct io_sleep_watcher *watcher = u->base.watcher;
+    if (io_uring_ring__is_due(u))
+        io_uring_ring__enter(u, 0, 0);
+    if (has_reaped(u) || u->scanned != *u->ring->cq.khead)
+        return;
+    watcher->on_sleep(watcher);
+    io_uring_ring__enter(u, 1, timeout_ns);
+    watcher->on_wake(watcher);
+    if (io_uring_ring__is_due(u)) /* what has arrived before on_wake */
+        io_uring_ring__enter(u, 0, 0);
+}
+
 static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
     struct uring *u = uring_of(io);
     io->iteration++;
@@ -74,7 +95,7 @@ static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned coun
         io_uring_ring__await(u);
     may_sleep = may_sleep && !has_reaped(u) && u->scanned - *u->ring->cq.khead < count;
     if (may_sleep && UNLIKELY(io->watcher != NULL) && count == 1)
-        io_uring_doorbell__wait(u, timeout_ns);
+        sleep_watched(u, timeout_ns);
     else if (may_sleep)
         io_uring_ring__enter(u, count, timeout_ns);
     else if (!has_sends && io_uring_ring__is_due(u))
@@ -200,8 +221,6 @@ static void uring_free(struct uring *u) {
     io_uring_ring__deinit(u);
     if (u->wake_fd >= 0)
         close(u->wake_fd);
-    if (u->doorbell_fd >= 0)
-        close(u->doorbell_fd);
     mem_free(u);
 }
 
@@ -245,7 +264,7 @@ enum err io_uring__open(const struct io_options *options, struct io **io_out) {
     io__init(&u->base, &uring_ops);
     link_init_head(&u->closed);
     link_init_head(&u->listeners);
-    u->wake_fd = u->doorbell_fd = -1;
+    u->wake_fd = -1;
     enum err e = io_uring_ring__init(u, options);
     if (e != ERR_OK) {
         mem_free(u);
@@ -257,7 +276,7 @@ enum err io_uring__open(const struct io_options *options, struct io **io_out) {
         e = io_uring_recv__init(u, options, bytes_max - u->arena_bytes);
     if (e == ERR_OK) {
         u->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-        if (u->wake_fd < 0 || !io_uring_doorbell__init(u)) {
+        if (u->wake_fd < 0) {
             io__set_why(options, "no descriptor left for an eventfd");
             e = ERR_LIMIT;
         }

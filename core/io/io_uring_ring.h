@@ -4,7 +4,6 @@
  *   io_uring_bounded.c receives of a bounded length
  *   io_uring_send.c    sending, short sends, closing
  *   io_uring_accept.c  listeners
- *   io_uring_doorbell.c sleeping without receiving
  *   io_uring.c         vtable, polling and dispatch
  *
  * The kernel may run a request inline, after a poll, or in one of the ring's few worker threads, and a peer can push it
@@ -51,9 +50,7 @@ struct uring {
     unsigned enter_flags; /* for every io_uring_enter; they depend on the kernel */
     uint8_t sqe_flags;    /* for every request */
     int wake_fd;
-    int doorbell_fd;            /* see io_uring_doorbell.c */
-    atomic_bool is_at_doorbell; /* the owner sleeps there; any thread reads it */
-    unsigned sends;             /* sends whose completions have not been scanned */
+    unsigned sends; /* sends whose completions have not been scanned */
 
     /* Two positions in the completion queue. The completions before `scanned` have been through their type's scan
      * function, and the completions before `reaped` may be dispatched. */
@@ -195,17 +192,6 @@ void io_uring_send__finish_closed(struct uring *u);
 
 /* Handles a cancellation that found no request, by repeating the cancellation if it is still needed. */
 void io_uring_send__cancel_missed(struct uring *u, struct io_stream *stream);
-
-/* ---- io_uring_doorbell.c ---- */
-
-/* Returns false if there is no descriptor for it. The caller closes doorbell_fd, unless that is negative. */
-bool io_uring_doorbell__init(struct uring *u);
-
-/* Submits everything, and sleeps for a poll that has a watcher, unless something has completed. Then receives. */
-void io_uring_doorbell__wait(struct uring *u, int64_t timeout_ns);
-
-/* io_has_input. Any thread. */
-bool io_uring_doorbell__has_input(const struct uring *u);
 
 /* ---- io_uring_accept.c ---- */
 

@@ -11,7 +11,7 @@
  *   - Whether it is *quiet*: between two passes or asleep, with everything taken in. If it then has no input in the
  *     kernel either (io_has_input), nobody needs to wait for it or to wake it.
  *
- * Publishing has a price, chiefly a dearer sleep (io_watch_sleep). So a shard publishes only while it is *watched*:
+ * Publishing has a price, also in each sleep (io_watch_sleep). So a shard publishes only while it is *watched*:
  * for some thousand passes after a shard has asked. Otherwise it seems to be in the middle of a pass.
  *
  * A connection whose announcement cannot take effect in the same pass has a *debt*, which keeps that pass unfinished.
@@ -19,7 +19,7 @@
  * in which the debts of such waiting connections do not count.
  *
  *   I1  A shard receives only within a pass. It raises `pass` before it asks the kernel, so an observer that finds no
- *       input in the kernel and then the same `pass` has missed none.
+ *       input in the kernel and then the same `pass` has missed none that io_has_input can show.
  *   I2  done[rank] never falls, and does not rise to the pass of a debt that counts in the rank.
  *   I3  A debt ends by a deadline, unless it waits for something that cannot depend on a client.
  *   I4  A waiter sets its bit and then looks again, and the shard publishes and then looks at the bits. Both use
