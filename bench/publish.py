@@ -35,6 +35,7 @@ RUNS = {
     "mechanisms": "compare/mechanisms.py --write",
     "large_machine": "compare/large_machine.py --server {redis} --server basalt --write",
     "undeclared_keys": "compare/undeclared_keys.py --server {redis} --server basalt --write",
+    "waiting_clients": f"compare/waiting_clients.py {REDIS_ONLY}",
     "many_shards": "compare/many_shards.py --server {redis} --server {one_shard} --server basalt --write",
     "applications": f"compare/application_costs.py {REDIS_ONLY} --rounds 3",
     "defaults": "compare/defaults.py --server {redis} --server {valkey} --server {threaded} --server memcached --server basalt --write",

@@ -191,6 +191,13 @@ def block_large_machine():
     return report.table(["64 shards", redis, "Basalt", RATIO], lines)
 
 
+def block_waiting_clients():
+    table = data("waiting_clients")
+    return report.table([*table["header"][:2], "Ratio, 1 / 16 / 64 shards"],
+                        [[title, redis, " / ".join(ratio_cell(float(ratio)) for ratio in ratios.split(" / "))]
+                         for title, redis, *_, ratios in table["rows"]])  # fmt: skip
+
+
 def block_always():
     rows = data("disks_shards")["rows"]
     redis = {disk: value_of(rate) for disk, server, _, rate, *_ in rows if server == SERVERS["redis"]}
