@@ -474,7 +474,7 @@ def test_a_waiting_transaction_writes_nothing_after_its_client_is_killed(suspend
     runner_id = s.runner.pipeline("CLIENT ID", ("WATCH", s.held), "MULTI", ("EVAL", WRITES, 0, s.late))[0]
     with s.waiting("EXEC"):
         admin.send("CLIENT", "KILL", "ID", runner_id)
-        stall.settle(s.beside)
+        assert s.runner.is_closed()
     assert admin.reply() == 1
     stall.wait_until_idle(s.server)
     assert s.other("EXISTS", s.late) == 0

@@ -93,7 +93,7 @@ def test_keys_shows_nothing_from_after_its_permission(filled):
     admin.do("DBSIZE")
     admin.pipeline("ACL SETUSER app -keys", *[f"SET task:{i} v" for i in range(50)])
     reply = reader.reply()
-    assert reply == [] or reply.code() == "NOPERM"
+    assert reply == [] or reply.code == "NOPERM"
 
 
 def test_randomkey_finds_a_renamed_key_among_hidden_ones(new_server):
