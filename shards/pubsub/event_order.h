@@ -32,7 +32,7 @@ struct shard_set;
 /* What an event, or a message of a transaction, must follow. */
 struct event_order_rank {
     struct push_cause cause; /* the earlier events of this connection; all zero: of none */
-    uint64_t key_id;         /* the earlier events with this hash of the database and key; 0: of no key */
+    uint64_t key_id;         /* the earlier events with this hash of the key name; 0: of no key */
     bool is_pipelined;       /* earlier commands of the connection may not have run yet */
 };
 
