@@ -250,71 +250,35 @@ if(BASALT_YIELD)
     set_property(TEST sim/shards_sim_128 sim/shards_sim_500548 sim/shards_sim_500811 APPEND PROPERTY ENVIRONMENT SIM_TIER=flash)
 endif()
 
-# The search for an injected bug starts at seed 1, or at the seed given here, which is known to find it. If a change to the
-# server makes that seed miss the bug, the search continues with the following seeds.
-set(first_seeds
-    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=430 injected_8=345 injected_9=272 injected_12=37
-    injected_13=62 injected_15=215 injected_16=142 injected_17=1146 injected_18=357 injected_20=50 injected_22=12
-    injected_23=12 injected_24=4 injected_25=4 injected_26=78
-    injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=1066 injected_43=102
-    injected_44=12 injected_45=6 injected_48=77 injected_49=1089 injected_50=345 injected_51=95 injected_52=6 injected_55=150
-    injected_56=6 injected_60=3 injected_61=72 injected_62=21 injected_63=213 injected_64=199 injected_65=8 injected_66=80
-    injected_68=13 injected_69=628 injected_70=7 injected_71=6 injected_72=5 injected_74=242 injected_77=2399
-    injected_79=18 cluster_injected_2=22 cluster_injected_7=11 sentinel_injected_4=56 sentinel_injected_5=818 sentinel_injected_7=105
-    sentinel_injected_10=138 sentinel_injected_11=51)
-
-# injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
-function(injected_test name label program bug seeds)
-    set(first 1)
-    if(";${first_seeds}" MATCHES ";${name}=([0-9]+)")
-        set(first ${CMAKE_MATCH_1})
-    endif()
-    add_test(NAME sim/${name} COMMAND sim_${program} --inject ${bug} ${seeds} ${first})
-    set_tests_properties(sim/${name} PROPERTIES LABELS ${label} TIMEOUT 600)
+# injected_test(name program bug first [VARIABLE=value...]): passes if one of 2000 seeds from `first` finds the bug.
+function(injected_test name program bug first)
+    add_test(NAME sim/${name}_${bug} COMMAND sim_${program} --inject ${bug} 2000 ${first})
+    set_tests_properties(sim/${name}_${bug} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT "${ARGN}")
 endfunction()
 
-# A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
+# The bugs may corrupt memory, so they do not run under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
-    set(rare_bugs 2 6 8 9 12 13 15 16 17 18 35 49 51 55 60 61 64 77) # these take seconds to find
-    foreach(bug RANGE 1 82)
-        set(program shards_sim)
-        if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66 OR bug EQUAL 71 OR bug EQUAL 72
-           OR bug EQUAL 75 OR bug EQUAL 76 OR bug EQUAL 79)
-            set(program crash_sim)
-        elseif((bug GREATER 40 AND bug LESS 51) OR bug EQUAL 77 OR bug EQUAL 78)
-            set(program replica_sim)
-        elseif((bug GREATER 56 AND bug LESS 63) OR bug EQUAL 67)
-            set(program group_sim)
-        endif()
-        if(bug EQUAL 10 OR bug EQUAL 11) # only the history checker knows the order in which clients blocked
-            continue()
-        endif()
-        set(label sim)
-        if(bug IN_LIST rare_bugs)
-            set(label long)
-        endif()
-        injected_test(injected_${bug} ${label} ${program} ${bug} 3000)
-    endforeach()
-    # Without these filters, the search takes about ten times as many seeds.
-    set_tests_properties(sim/injected_57 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=sentinel;SIM_STEPS=detach-replica")
-    set_tests_properties(sim/injected_58 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=sentinel-with-two-groups;SIM_STEPS=visit-other-group;SIM_FAULTS=none;SIM_PERSISTENCE=none")
-    set_tests_properties(sim/injected_59 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=crash;SIM_PERSISTENCE=none")
-    set_tests_properties(sim/injected_60 sim/injected_61 PROPERTIES ENVIRONMENT
-                         "SIM_ACKS=yes;SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=hung-disk,failover;SIM_PERSISTENCE=none")
-    set_tests_properties(sim/injected_67 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=sentinel;SIM_STEPS=nothing;SIM_FAULTS=power-cut-of-all;SIM_PERSISTENCE=always")
-    set_tests_properties(sim/injected_68 sim/injected_69 sim/injected_70 sim/injected_71 PROPERTIES ENVIRONMENT "SIM_TIER=flash")
-    set_tests_properties(sim/injected_72 sim/injected_73 sim/injected_74 PROPERTIES ENVIRONMENT "SIM_FAULT=busy")
-    set_tests_properties(sim/injected_75 sim/injected_76 PROPERTIES ENVIRONMENT "SIM_FAULT=replaced-dir")
-    set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
-endif()
+    # Those of shards/runtime/injected_bugs.h. Bugs 3 and 5 are for test/history and test/crash.
+    injected_test(injected shards_sim 1 1)
+    injected_test(injected shards_sim 2 1)
+    injected_test(injected crash_sim 4 1)
+    injected_test(injected crash_sim 6 1)
+    injected_test(injected crash_sim 7 1 SIM_TIER=flash)
+    injected_test(injected replica_sim 8 1)
+    injected_test(injected replica_sim 9 1)
+    injected_test(injected group_sim 10 1
+                  SIM_ACKS=yes SIM_LAYOUTS=cluster SIM_STEPS=import-slot SIM_FAULTS=crash SIM_PERSISTENCE=none)
+    injected_test(injected group_sim 11 1
+                  SIM_ACKS=yes SIM_LAYOUTS=sentinel SIM_STEPS=nothing SIM_FAULTS=power-cut-of-all SIM_PERSISTENCE=always)
 
-# The same for test/sim/sync_group.h. Bugs 5, 10 and 11 need faults that are rare in cluster_sim.
-if(BASALT_YIELD AND NOT BASALT_SANITIZE)
-    foreach(bug RANGE 1 11)
-        injected_test(sentinel_injected_${bug} sim sentinel_sim ${bug} 2000)
+    # Those of test/sim/sync_group.h. Bugs 5, 10 and 11 need faults that are rare in cluster_sim.
+    set(bugs 1 2 3 4 5 6 7 8 9 10 11)
+    set(first_seeds 1 1 1 56 818 1 105 1 1 138 51)
+    foreach(bug first IN ZIP_LISTS bugs first_seeds)
+        injected_test(sentinel_injected sentinel_sim ${bug} ${first})
     endforeach()
     foreach(bug 1 2 3 4 6 7 8 9)
-        injected_test(cluster_injected_${bug} sim cluster_sim ${bug} 2000)
+        injected_test(cluster_injected cluster_sim ${bug} 1)
     endforeach()
 endif()
 

@@ -26,8 +26,6 @@ struct acceptor_facts {
     enum acceptor_data data;
     uint64_t history; /* changes when a full sync replaces the data */
     int64_t offset;
-    /* Only a simulator sets these (shards/runtime/injected_bugs.h). */
-    bool injects_own_term_counts, injects_any_claim_deposes;
 };
 
 /* What an acceptor keeps through a restart. All zeros: nothing. */

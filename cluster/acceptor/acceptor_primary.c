@@ -69,8 +69,6 @@ void acceptor__seize_term(struct acceptor *w, uint64_t term, unsigned steps) {
         office->settled = 1 + acceptor__add_member(w, self->id, w->address);
         office->needed = self->needed = w->facts.needed;
     }
-    if (w->facts.injects_own_term_counts && is_member(w))
-        self->term = self->promised = office->term;
 }
 
 /* Makes this node's data that of the group, which has reached `term`. */
@@ -204,7 +202,7 @@ void acceptor__update_primary(struct acceptor *w) {
     if (w->facts.needed == 0)
         stay_dissolved(w);
     w->provisional.offset = w->facts.offset;
-    if (has_replicas(w) && !w->facts.injects_any_claim_deposes) /* I8 */
+    if (has_replicas(w)) /* I8 */
         w->superseded_until_ms = 0;
     acceptor__update_members(w);
 }
@@ -265,8 +263,6 @@ static const char *note_call(struct acceptor *w, const struct acceptor_record *c
     bool is_deposing = shows_successor(w, call);
     bool has_later_promise =
         (index >= 0 || call->count != 0) && !acceptor_term_is_allowed(latest, call->promised);
-    if (is_deposing && w->facts.injects_any_claim_deposes)
-        w->superseded_until_ms = w->facts.now_ms + SUPERSEDED_MS;
     if (acceptor_record_is_foreign(call, view->group)) /* I10 */
         return call->count != 0 ? "it is of another group" : NULL;
     if ((is_deposing || has_later_promise) && w->facts.now_ms < w->accepted_until_ms) {

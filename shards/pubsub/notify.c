@@ -25,7 +25,6 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/inflight/undo_log.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
 
@@ -184,7 +183,7 @@ static void notify_deliver_queued(struct shard *shard, struct event_order_item *
 /* Like notify_deliver_record, but queues a copy if the record's turn has not come. The caller signs the receipt. */
 static void notify_accept(struct shard *shard, const struct notify_event *header, struct bytes text,
                           struct bytes rest, struct receipt *receipt) {
-    if (!event_order_must_wait(shard->event_order, &header->rank) || INJECTED(EVENTS_UNORDERED)) {
+    if (!event_order_must_wait(shard->event_order, &header->rank)) {
         notify_deliver_record(shard, header, text, rest);
         return;
     }
@@ -266,7 +265,7 @@ static bool notify_distribute(struct shard *shard, const struct shard_set *shard
     header->key_len = text.len;
     header->fields_len = rest.len;
     struct receipt *receipt = receipt_issue(shard, header->cause);
-    bool delivers_all = shard_stops_all(shard) && !(header->name != NULL && INJECTED(GLOBAL_EVENTS_QUEUE));
+    bool delivers_all = shard_stops_all(shard);
     const struct shard_set *stopped = shard->event_order->stopped;
     bool is_full = false;
     SHARD_SET_FOR_EACH (to, shards) {

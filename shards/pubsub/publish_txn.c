@@ -23,7 +23,6 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/callback.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 struct publish_part {
@@ -70,10 +69,7 @@ static void on_granted(struct shard *shard, struct message *message) {
 
 static void on_lock_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct publish_part *part = CONTAINER_OF(waiter, struct publish_part, waiter);
-    if (INJECTED(NO_SUBSCRIBER_LOCK))
-        key_locks_leave(&shard->locks, waiter);
-    else
-        shard->pubsub->is_counted = !INJECTED(NO_SUBSCRIPTION_WAIT); /* I2 */
+    shard->pubsub->is_counted = true; /* I2 */
     part->message.run = on_granted;
     shard_send(shard, part->txn->runner.shard, &part->message);
 }
@@ -138,8 +134,7 @@ void publish_txn_send(const struct exec *x, const struct command *command, struc
 /* ---- unlocking ---- */
 
 static void unlock(struct shard *shard, struct publish_part *part) {
-    if (!INJECTED(NO_SUBSCRIBER_LOCK))
-        key_locks_leave(&shard->locks, &part->waiter);
+    key_locks_leave(&shard->locks, &part->waiter);
     release(part->txn);
     key_locks_run_ready(shard, &shard->locks);
 }

@@ -14,7 +14,6 @@
 #include "core/base/mem.h"
 #include "shards/pubsub/reply_watch.h"
 #include "shards/request/inflight/request_keys.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
 
@@ -112,7 +111,7 @@ static struct receipt_hold *receipt_add_hold(struct receipt *receipt, struct pus
 
 static void receipt_hold(struct shard *shard, struct push_cause reply) {
     const struct link *issued = &shard->receipts->issued;
-    if (reply.conn_id == 0 || link_is_empty(issued) || INJECTED(REPLY_BEFORE_PUSH))
+    if (reply.conn_id == 0 || link_is_empty(issued))
         return;
     struct receipt *newest = CONTAINER_OF(issued->prev, struct receipt, link); /* I2: it covers all */
     if (receipt_is_holding(newest, reply))
@@ -163,7 +162,7 @@ static bool receipt_shows_key(struct shard *shard, const struct request *request
 }
 
 void receipt_check_reply(struct shard *shard, const struct request *request) {
-    if (receipt_shows_key(shard, request) && !INJECTED(READ_BEFORE_PUSH))
+    if (receipt_shows_key(shard, request))
         receipt_hold_reply(shard, request);
 }
 

@@ -45,7 +45,7 @@ void delivery_send(struct shard *from, unsigned to, struct message *message) {
     inbox_prefetch(from->server->shards[to]->inbox); /* overlaps with the miss on the clock */
     message->stamp = NULL;
     message->has_credit = message->is_reply = false;
-    message->number = INJECTED(STALE_NUMBER) ? STAMP_READY : stamp_clock_read(&from->server->stamp_clock);
+    message->number = stamp_clock_read(&from->server->stamp_clock);
     push(from, to, message, DELIVERY_STACK);
 }
 
@@ -61,8 +61,7 @@ ATTR_LINK_INLINE void delivery_reply(struct shard *from, unsigned to, struct mes
     shard_send_collected(from);
     message->is_reply = true;
     message->number = MAX_OF(from->sequencer.highest, from->last_stamp);
-    bool takes_lane = message->has_credit &&
-                      (inbox_is_stack_drained(from->server->shards[to]->inbox) || INJECTED(LANE_OVERTAKES));
+    bool takes_lane = message->has_credit && inbox_is_stack_drained(from->server->shards[to]->inbox);
     push(from, to, message, takes_lane ? DELIVERY_LANE : DELIVERY_STACK);
 }
 

@@ -43,7 +43,6 @@
 #include "core/base/mem.h"
 #include "core/base/shard_set.h"
 #include "core/base/sync.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/yield.h"
 
@@ -128,7 +127,7 @@ void inbox_push_lane(struct inbox *inbox, unsigned lane, uint8_t position, struc
 
 bool inbox_is_stack_drained(const struct inbox *inbox) {
     return sync_is_empty(&inbox->stack, memory_order_acquire) &&
-           (!atomic_load_explicit(&inbox->is_taking, memory_order_acquire) || INJECTED(LANE_DURING_TAKE));
+           !atomic_load_explicit(&inbox->is_taking, memory_order_acquire);
 }
 
 /* Gives the stack's messages, oldest first. */

@@ -16,7 +16,6 @@
 
 #include "core/base/min_max.h"
 #include "shards/runtime/baton.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/stamp.h"
 
 void sequencer_init(struct sequencer *sequencer, struct inbox *inbox, struct stamp_clock *clock) {
@@ -131,12 +130,10 @@ ATTR_LINK_INLINE struct message *sequencer_take(struct sequencer *sequencer) {
     read_stamps(sequencer);
     uint64_t watermark = sequencer->highest; /* I2 */
     if (watermark != known) {                /* I1 */
-        if (!INJECTED(NO_SECOND_TAKE))
-            read_inbox(sequencer);
-        if (!INJECTED(NO_SECOND_READ) || !sequencer->open.first)
-            read_stamps(sequencer);
+        read_inbox(sequencer);
+        read_stamps(sequencer);
     }
-    struct message *fresh = merge(sequencer, INJECTED(PAST_WATERMARK) ? sequencer->highest : watermark);
+    struct message *fresh = merge(sequencer, watermark);
     return UNLIKELY(sequencer->requeued != NULL) ? take_requeued(sequencer, fresh) : fresh;
 }
 
@@ -162,7 +159,7 @@ bool sequencer_has_work(const struct sequencer *sequencer) {
 ATTR_LINK_INLINE bool sequencer_release_baton(const struct sequencer *sequencer, struct baton *baton) {
     const struct inbox *inbox = sequencer->inbox;
     const struct stamp_clock *clock = sequencer->clock;
-    bool has_open = sequencer->open.first != NULL && !INJECTED(NO_CLOCK_RECHECK);
+    bool has_open = sequencer->open.first != NULL;
     uint64_t before = has_open ? stamp_clock_read(clock) : 0; /* I3: before the stamps */
     bool has_work = has_kept_work(sequencer);
     YIELD_POINT();

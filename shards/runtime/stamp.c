@@ -18,7 +18,6 @@
 #include "shards/runtime/stamp.h"
 
 #include "core/base/mem.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/yield.h"
 
@@ -28,9 +27,9 @@ enum { STAMP_READY_SPINS = 8 };
 
 struct stamp *stamp_new(unsigned part_count, enum stamp_release release) {
     struct stamp *stamp = mem_zalloc_aligned_uncounted(sizeof *stamp, CACHE_LINE_BYTES);
-    atomic_init(&stamp->number, INJECTED(READY_BEFORE_PUSH) ? STAMP_READY : STAMP_OPEN);
+    atomic_init(&stamp->number, STAMP_OPEN);
     stamp->release = release;
-    stamp->sender_refs = INJECTED(EARLY_REUSE) ? 1 : part_count + 1;
+    stamp->sender_refs = part_count + 1;
     atomic_init(&stamp->refs, stamp->sender_refs);
     return stamp;
 }
@@ -42,14 +41,11 @@ static uint64_t stamp_draw(struct stamp *stamp, struct stamp_clock *clock) {
     uint64_t number = atomic_fetch_add(&clock->last, 1) + 1;
     YIELD_POINT();
     uint64_t found = STAMP_READY;
-    if (INJECTED(RENUMBER))
-        atomic_store(&stamp->number, found);
     return atomic_compare_exchange_strong(&stamp->number, &found, number) ? number : found;
 }
 
 uint64_t stamp_close(struct stamp *stamp, struct stamp_clock *clock) {
-    if (!INJECTED(READY_BEFORE_PUSH))
-        atomic_store(&stamp->number, STAMP_READY);
+    atomic_store(&stamp->number, STAMP_READY);
     uint64_t number = stamp_draw(stamp, clock);
     stamp_release(stamp); /* I2 */
     return number;
@@ -63,7 +59,7 @@ uint64_t stamp_read(struct stamp *stamp, struct stamp_clock *clock) {
     }
     if (LIKELY(number != STAMP_READY))
         return number;
-    return INJECTED(READY_IS_OPEN) ? STAMP_OPEN : stamp_draw(stamp, clock);
+    return stamp_draw(stamp, clock);
 }
 
 void stamp_release(struct stamp *stamp) {

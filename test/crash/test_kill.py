@@ -18,10 +18,10 @@ from support.server import ServerDied
 from support.wait import let_time_pass, wait_for_info, wait_until
 
 # By fsync policy: the workloads, client count and seconds before the kill that best expose the injected bugs.
-# Bug 6 needs a read while only some parts of a transaction are written, hence many clients. Bug 8 needs an epoch marker under load.
+# Bug 4 needs a read of a write that is not yet durable, hence many clients. Bug 5 needs an epoch marker under load.
 TARGETED_KILLS = {"always": (("lists-multi", "lists-script"), 60, (0.02, 0.1)),
                   "everysec": (("lists-multi", "registers", "bank", "causal"), 8, (0.5, 1.2))}
-TARGETED_KILLS_MAX = 400  # about one kill in five exposes bug 6, the rarest; at one in twenty, a miss has a probability of 1e-9
+TARGETED_KILLS_MAX = 400  # if one kill in twenty exposes a bug, a miss has a probability of 1e-9
 
 
 def start(new_server, policy, rng):
@@ -104,8 +104,7 @@ def test_a_correct_server_passes_the_targeted_kills(history_program, new_server,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug, policy", [(6, "always"), (7, "always"), (8, "everysec")],
-                         ids=["answered-before-all-parts-are-safe", "reads-wait-for-nothing", "marks-do-not-fit-together"])
+@pytest.mark.parametrize("bug, policy", [(4, "always"), (5, "everysec")], ids=["reads-wait-for-nothing", "marks-do-not-fit-together"])
 def test_an_injected_bug_is_detected(history_program, new_server, buggy_server, seed, bug, policy):
     """Either the checker or startup reports that acknowledged writes are missing."""
     rng = random.Random(seed)

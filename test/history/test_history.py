@@ -14,10 +14,6 @@ LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "list
          "ring", "lock", "whole", "queues", "queue-order", "messages", "sort", "watch")
 ADMIN_LOADS = ("admin-registers", "admin-sequence", "admin-fences", "admin-census", "admin-saves")
 ADMIN_ARGS = {"enable-debug-command": "yes"}
-INJECTED = {1: "no stamps", 2: "stamps numbered too early", 3: "keys unlocked too early", 4: "local commands overtake",
-           10: "blocked clients served LIFO", 11: "blocked clients are queued too late"}
-
-BLOCKING_BUGS = (10, 11)  # the subset that affects blocked clients
 
 
 def run_load(program, server, load, seconds, seed, threads=8, more=()):
@@ -109,15 +105,16 @@ def test_checker_accepts_redis(history_program, redis_7, seed, long):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", INJECTED, ids=lambda bug: INJECTED[bug].replace(" ", "-"))
-def test_injected_bug_is_detected(history_program, new_server, buggy_server, bug):
-    """Each run gets a new server, because bugs 1 and 2 can also make it hang."""
+@pytest.mark.parametrize("bug, loads", [(1, ("registers", "registers-calls", "lists-multi", "ring")), (3, ("queues", "queue-order"))],
+                         ids=["no-stamps", "blocked-clients-served-LIFO"])
+def test_injected_bug_is_detected(history_program, new_server, buggy_server, bug, loads):
+    """Each run gets a new server, because bug 1 can also make it hang."""
     for round_number in range(10):
-        for load in ("queues", "queue-order") if bug in BLOCKING_BUGS else ("registers", "registers-calls", "lists-multi", "ring"):
-            server = new_server(program=buggy_server(bug), shards=4 if bug == 2 else 2)  # bug 2 needs two shards besides the sender
+        for load in loads:
+            server = new_server(program=buggy_server(bug), shards=2)
             result = run_load(history_program, server, load, 3, round_number + 1, threads=8)
             server.kill()
             if result.returncode == 1:
                 print(f"{load}, round {round_number}: {result.stdout}")
                 return
-    pytest.fail(f"injected bug not detected: {INJECTED[bug]}")
+    pytest.fail("the injected bug was not detected")

@@ -9,7 +9,6 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/storage/recovery/loading.h"
 #include "test/sim/harness/seeds.h"
 #include "test/sim/harness/workload_ledger.h"
@@ -61,17 +60,11 @@ static void ask(struct run *run, const struct node *node, const char *command, s
     client_free(&c);
 }
 
-/* The other injected bugs are in shard streams. */
-static bool draws_standard_stream(struct run *run) {
-    enum injected bug = injected_bugs_current();
-    return (bug == INJECTED_NOTHING || bug == INJECTED_REPLY_BEFORE_MERGE) && one_in(run, 3);
-}
-
 static struct node_options draw_replica(struct run *run) {
     return (struct node_options){.shards = 1 + (unsigned)rng_below(&run->h.rng, 4),
                                  .is_visiting_on = !one_in(run, 4),
                                  .is_replica = true,
-                                 .is_standard = draws_standard_stream(run),
+                                 .is_standard = one_in(run, 3),
                                  .disk = 1};
 }
 
@@ -312,9 +305,6 @@ static void tear_down(struct run *run) {
 }
 
 static bool replica_one(uint64_t seed) {
-    if (injected_bugs_current() == INJECTED_NO_ROUND_TXN ||
-        injected_bugs_current() == INJECTED_NO_ROUND_GROUP)
-        seed *= AOF_ONE_IN;
     struct run run = {0};
     struct rng rng;
     bool has_aof = seed % AOF_ONE_IN == 0;

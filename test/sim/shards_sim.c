@@ -3,7 +3,6 @@
  *
  * At the end nothing may be in flight or locked, memory accounting must balance, and the server must shut down
  * cleanly, sometimes under load. See seeds.h for usage. */
-#include "shards/runtime/injected_bugs.h"
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/node_tier.h"
 #include "test/sim/harness/seeds.h"
@@ -90,7 +89,7 @@ static bool add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_members, 30);
         return false;
     }
-    if (h->seed % SHARDS_LISTING_ONE_IN == 6 && injected_bugs_current() == INJECTED_NOTHING) {
+    if (h->seed % SHARDS_LISTING_ONE_IN == 6) {
         harness_add_workload(h, &workload_listing, 15);
         return false;
     }
@@ -98,7 +97,7 @@ static bool add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_caches, 30);
         return false;
     }
-    if (h->seed % SHARDS_LIBRARY_ONE_IN == 8 && injected_bugs_current() == INJECTED_NOTHING) {
+    if (h->seed % SHARDS_LIBRARY_ONE_IN == 8) {
         harness_add_traffic(h, &traffic_library, 15);
         return false;
     }
@@ -246,33 +245,7 @@ static void shards_stop(struct harness *h) {
     }
 }
 
-/* An injected bug that only one workload can find is run with the seeds of that workload. */
-static uint64_t shards_focus(uint64_t seed) {
-    static const struct {
-        enum injected bug;
-        unsigned period, first;
-    } rows[] = {
-        {INJECTED_RETRY_IN_PAUSE, 28, 14},    {INJECTED_LATE_SERVING, 20, 19},
-        {INJECTED_MOVE_IN_GATHER, 20, 3},     {INJECTED_MOVE_IN_GLOBAL, 20, 3},
-        {INJECTED_MOVE_IN_FLIGHT, 20, 3},     {INJECTED_MOVE_LISTED_LATE, 20, 3},
-        {INJECTED_KEYLESS_OVERTAKES, 28, 7},  {INJECTED_NO_HOLD, 28, 14},
-        {INJECTED_NO_GATHER_BARRIER, 28, 21}, {INJECTED_RETRY_AFTER_KILL, 28, 14},
-        {INJECTED_NO_READ_ACK_WAIT, 20, 5},   {INJECTED_ACK_ON_DEMOTION, 20, 5},
-        {INJECTED_ACK_LATER_ROUND, 20, 5},    {INJECTED_ACK_TOO_FEW, 20, 5},
-        {INJECTED_ACK_INHERITED, 20, 5},      {INJECTED_NO_WOUND, 12, 4},
-        {INJECTED_IGNORE_RECALL, 12, 4},      {INJECTED_NO_KEPT_LOCK, 20, 10},
-        {INJECTED_UNORDERED_FIRST, 20, 10},   {INJECTED_NO_RESTART_WAIT, 20, 10},
-        {INJECTED_REPLY_BEFORE_PUSH, 20, 18}, {INJECTED_READ_BEFORE_PUSH, 20, 18},
-        {INJECTED_EVENTS_UNORDERED, 40, 12},
-    };
-    for (size_t i = 0; i < COUNT_OF(rows); i++)
-        if (rows[i].bug == injected_bugs_current())
-            return seed * rows[i].period + rows[i].first;
-    return seed;
-}
-
 static bool shards_one(uint64_t seed) {
-    seed = shards_focus(seed);
     struct rng rng;
     struct harness h;
     rng_init(&rng, seed ^ 0x09710115);

@@ -12,12 +12,6 @@
 #include "shards/cluster/gossip/gossip_internal.h"
 #include "shards/cluster/migration/migration.h"
 #include "shards/replication/role/replication.h"
-#include "shards/runtime/injected_bugs.h"
-
-/* Only for injected bugs. */
-static bool record_has(struct bytes text, const char *word) {
-    return text.len != 0 && memmem(text.ptr, text.len, word, strlen(word)) != NULL;
-}
 
 /* ---- on a primary ---- */
 
@@ -49,8 +43,6 @@ static void confirm_revision(struct shard *shard, struct gossip_host *host) {
 uint64_t gossip_host_change_slots(struct server *server, const struct slot_change *change) {
     struct gossip *g = gossip_host__lock(server->gossip);
     uint64_t revision = gossip_change_slots(g, change);
-    if (INJECTED(CLAIM_UNREPLICATED) && change->kind == SLOT_CHANGE_CLAIM)
-        (void)gossip_moves_confirm(g, revision);
     gossip_host__unlock_and_wake(server->gossip);
     return revision;
 }
@@ -62,8 +54,7 @@ bool gossip_host_follow_slots(struct shard *shard, struct bytes text, const stru
     bool is_snapshot = snapshot_task != NULL;
     if (is_snapshot && snapshot_task->len != 0)
         migration_follow_task(shard, *snapshot_task);
-    if (host == NULL || host->is_stopped || (INJECTED(OPEN_SLOT_FORGOTTEN) && record_has(text, "ing:")) ||
-        (INJECTED(PAUSE_FORGOTTEN) && record_has(text, "paused:")))
+    if (host == NULL || host->is_stopped)
         return true;
     struct gossip_record *record = &host->record;
     if (!is_snapshot && bytes_equal(text, buf_bytes(&record->followed)))
@@ -95,7 +86,6 @@ void gossip_record__run(struct shard *shard, struct gossip_host *host) {
         check_saved(shard, host);
     if (LIKELY(record->revision == 0) || host->is_stopped || shard->server->actor != NULL)
         return;
-    if ((INJECTED(CLAIM_UNREPLICATED) && record_has(buf_bytes(&record->text), "claimed:")) ||
-        repl_ack_wait_poll(shard, &record->ack_wait, buf_bytes(&record->text)))
+    if (repl_ack_wait_poll(shard, &record->ack_wait, buf_bytes(&record->text)))
         confirm_revision(shard, host);
 }

@@ -21,7 +21,6 @@
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/replication.h"
 #include "shards/cluster/migration/slot_internal.h"
-#include "shards/runtime/injected_bugs.h"
 
 enum { ASK_AGAIN_MS = 500, ANSWER_MS_MAX = 5000 };
 
@@ -34,7 +33,7 @@ static bool view_pauses_key(const struct key_pause *pause, struct bytes key, [[m
 
 void slot_pause__note_view(struct shard *shard) {
     struct slot_pause *pause = shard->migration->slot_pause;
-    bool is_on = slots_view(shard)->paused_for != CLUSTER_VIEW_NONE && !INJECTED(PAUSE_FORGOTTEN);
+    bool is_on = slots_view(shard)->paused_for != CLUSTER_VIEW_NONE;
     if (is_on == pause->keys.is_on)
         return;
     *pause = (struct slot_pause){.keys = {.has_key = view_pauses_key, .has_slots = true, .is_on = is_on},

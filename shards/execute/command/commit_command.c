@@ -27,7 +27,7 @@ static inline bool needs_store(const struct shard *shard, bool is_in_aof) {
 /* Returns the LSN that a read must wait for if it has seen the effect at `lsn`, or 0 if it need not wait. */
 static inline uint64_t wait_for_seen(const struct shard *shard, uint64_t lsn) {
     const struct commit *commit = shard->commit;
-    if ((lsn & LSN_IS_REPLICATED) && lsn > commit_replicated_limit(commit) && !INJECTED(NO_READ_ACK_WAIT))
+    if ((lsn & LSN_IS_REPLICATED) && lsn > commit_replicated_limit(commit))
         return lsn;
     bool must_wait = lsn > commit->stored_limit && needs_store(shard, false) && !INJECTED(NO_READ_WAIT);
     return must_wait ? lsn & ~(uint64_t)LSN_IS_REPLICATED : 0;

@@ -2,7 +2,6 @@
 #include "shards/execute/command/effect_reservation.h"
 
 #include "shards/execute/command/commit_command.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/storage/persistence/aof.h"
 
 /* Ends the current AOF frame first, so that the reserved LSN is above the LSNs of all earlier frames and is covered by
@@ -30,7 +29,7 @@ void effect_reservation_reserve(struct shard *shard, struct effect_reservation *
 void effect_reservation_reserve_part(struct shard *shard, struct effect_reservation *reservation,
                                      const struct request *request, uint64_t txn_id,
                                      const struct shard_set *writers) {
-    struct repl_chunk *chunk = reserve_chunk(shard, writers != NULL && !INJECTED(NO_FENCE));
+    struct repl_chunk *chunk = reserve_chunk(shard, writers != NULL);
     uint64_t lsn = reserve_lsn(shard, writers != NULL, true);
     *reservation = (struct effect_reservation){
         .aof = writers ? aof_reserve_part(shard, request, txn_id, writers) : NULL, .repl = chunk, .lsn = lsn};

@@ -51,7 +51,6 @@
 #include "shards/request/inflight/undo_log.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/health/health.h"
@@ -336,7 +335,7 @@ void script_busy_end_command(void *ctx) {
 
 bool script_busy_may_write(struct shard *shard) {
     uint_fast64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
-    if (word == 0 || (word & BUSY_IS_COMMAND) || INJECTED(KILL_AFTER_WRITE))
+    if (word == 0 || (word & BUSY_IS_COMMAND))
         return true;
     uint_fast64_t written = (word & ~(uint_fast64_t)BUSY_STATE_BITS) | BUSY_HAS_WRITTEN;
     return (word & BUSY_STATE_BITS) == BUSY_HAS_WRITTEN ||

@@ -29,7 +29,6 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/request/gate/gate_request.h"
 #include "shards/request/inflight/deferred.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/task.h"
@@ -136,7 +135,7 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     p->waiter.on_ready = incremental_on_key;
     p->waiter.use = incremental_can_resume(p) ? LOCK_USE_READ : LOCK_USE_REARRANGE;
     p->hash = keyhash_hash(x->argv[1], shard->engine.hash_seed);
-    key_locks_keep(&shard->locks, &p->waiter, p->hash + INJECTED(NO_KEPT_LOCK), shard->host.now_ms);
+    key_locks_keep(&shard->locks, &p->waiter, p->hash, shard->host.now_ms);
     if (p->waiter.is_running)
         task_add(shard, &p->task);
 }

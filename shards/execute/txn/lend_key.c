@@ -9,7 +9,6 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/locked_expiry.h"
 #include "shards/request/gate/gate.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/memory/defrag.h"
 
@@ -39,7 +38,7 @@ ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct reques
         else if (has_copy)
             cold_promote(&cold);
     }
-    key->pin = cold_pin(engine, INJECTED(LENT_STUB_UNPINNED) ? NULL : cold.entry);
+    key->pin = cold_pin(engine, cold.entry);
 }
 
 /* Frees the copy of a cold value, and records its use in the stub. */

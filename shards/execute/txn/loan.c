@@ -21,7 +21,6 @@
 #include "shards/execute/txn/watch.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/slots/slots.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/memory/eviction.h"
@@ -357,11 +356,11 @@ enum loan_verdict loan_set_review(struct shard *shard, struct loan_set *set) {
             loan_give_back(shard, loan);
         }
     }
-    if ((of_used & DEMAND_RECALL) && !INJECTED(IGNORE_RECALL))
+    if (of_used & DEMAND_RECALL)
         return LOAN_RECALLED;
     bool is_behind =
         (of_used & DEMAND_CLAIM) && (atomic_fetch_or(&set->signals, SIGNAL_WOUNDED) & SIGNAL_BEHIND);
-    return is_behind && !INJECTED(NO_WOUND) ? LOAN_WOUNDED : LOAN_KEEP; /* I2 */
+    return is_behind ? LOAN_WOUNDED : LOAN_KEEP; /* I2 */
 }
 
 bool loan_set_put_off(struct loan_set *set) {
@@ -369,7 +368,7 @@ bool loan_set_put_off(struct loan_set *set) {
 }
 
 bool loan_set_is_recalled(const struct loan_set *set) {
-    if (LIKELY(!(atomic_load(&set->signals) & SIGNAL_DEMAND)) || INJECTED(IGNORE_RECALL))
+    if (LIKELY(!(atomic_load(&set->signals) & SIGNAL_DEMAND)))
         return false;
     for (const struct loan *loan = set->first; loan != NULL; loan = loan->next)
         if (loan->is_used && (atomic_load(&loan->demands) & DEMAND_RECALL))

@@ -23,7 +23,6 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/task.h"
@@ -147,7 +146,7 @@ struct turn {
  * behind it, because that one must run first. Nor may it during a pause or a change of role, which have not seen this
  * write in the logs. */
 static bool lock_wait_may_take_place(struct shard *shard, const struct deferred *p) {
-    return (!key_locks_has_ordered_follower(&shard->locks, &p->claim.waiter) || INJECTED(UNORDERED_FIRST)) &&
+    return !key_locks_has_ordered_follower(&shard->locks, &p->claim.waiter) &&
            gate_request_check(shard, GATE_FOR_UNORDERED, &p->request, NULL) == GATE_RUN;
 }
 

@@ -40,7 +40,6 @@
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
 #include "shards/storage/memory/held_usage.h"
@@ -131,11 +130,10 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
     txn->accesses_keys = request->multi == NULL || request->multi->keys.count != 0 ||
                          request_has_undeclared_keys(shard, request);
     shard->engine.counters[COUNTER_txns]++;
-    if (!INJECTED(MOVE_IN_GLOBAL))
-        scatter_gather_enter_gate(shard->server); /* I6 */
+    scatter_gather_enter_gate(shard->server); /* I6 */
     txn->begun_ticks = cycles_now();
     static const struct scatter_gather_ops hold = {.collect = txn_global_hold, .finish = txn_global_on_held};
-    txn->holds_clients = (request->flags & REQUEST_HOLDS_CLIENTS) && !INJECTED(NO_HOLD);
+    txn->holds_clients = (request->flags & REQUEST_HOLDS_CLIENTS) != 0;
     if (txn->holds_clients)
         scatter_gather_start_silent(shard, &hold, txn);
     else
@@ -417,8 +415,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     }
     server->actor = NULL;
     txn_global_release_batons(shard, txn);
-    if (!INJECTED(MOVE_IN_GLOBAL))
-        scatter_gather_leave_gate(server);
+    scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
     if (is_done)
         txn_global_reply(shard, txn);

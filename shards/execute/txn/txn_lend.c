@@ -43,7 +43,6 @@
 #include "shards/request/inflight/reply.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/memory/eviction.h"
@@ -389,8 +388,6 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
         lend->bytes += lend_key_take(shard, &lend->txn->request, key, &lend->reservation); /* I2 */
     }
     shard->eviction->lent_bytes += lend->bytes;
-    if (INJECTED(EARLY_UNLOCK))
-        keys_release(shard, &lend->claim);
     lend->clock_ms = shard->engine.now_ms;
     txn_check_tracking(shard, lend);
     txn_report(shard, lend->txn, txn_run);
@@ -558,7 +555,7 @@ static void txn_finish_effects(struct shard *shard, struct lend *lend) {
 
 /* Serves the clients blocked on the returned keys. A newly blocked client is queued before the keys are unlocked. */
 static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
-    if (lend->blocked_part && !INJECTED(LATE_ENQUEUE))
+    if (lend->blocked_part)
         wait_queue_enqueue(shard, lend->blocked_part);
     for (unsigned i = 0; i < lend->key_count; i++) {
         const struct lent_key *key = &lend->keys[i];
@@ -598,8 +595,7 @@ static void txn_repeat_uses(struct shard *shard, const struct lent_key *key) {
 
 static void txn_unlock(struct shard *shard, struct lend *lend) {
     if (LIKELY(lend->arrival.run == txn_on_request)) {
-        if (!INJECTED(EARLY_UNLOCK))
-            keys_release(shard, &lend->claim);
+        keys_release(shard, &lend->claim);
         return;
     }
     for (struct loan *loan = lend->loans, *next; loan != NULL; loan = next) {
@@ -632,10 +628,6 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     txn_finish_effects(shard, lend);
     wait_queue_send_replies(shard, lend->lsn);
     txn_unlock(shard, lend);
-    if (lend->blocked_part && INJECTED(LATE_ENQUEUE)) {
-        key_locks_run_ready(shard, &shard->locks);
-        wait_queue_enqueue(shard, lend->blocked_part);
-    }
     if (lend->wants_done) {
         if (lend->is_tracked)
             receipt_hold_reply(shard, &lend->txn->request);

@@ -26,7 +26,6 @@
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/fanout_merge.h"
 #include "shards/request/inflight/multi_batch.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 struct one_phase_part {
@@ -192,8 +191,7 @@ static void send_parts(struct shard *shard, struct one_phase *txn, struct fanout
         if (txn->parts[i].batch.keys.count != 0)
             shard_set_add(&f->participants, txn->parts[i].shard);
     unsigned owner_count = shard_set_count(&f->participants);
-    bool shares_clock =
-        owner_count > 1 && !(request->flags & REQUEST_FROM_PRIMARY) && !INJECTED(NO_SHARED_CLOCK);
+    bool shares_clock = owner_count > 1 && !(request->flags & REQUEST_FROM_PRIMARY);
     atomic_init(&txn->unreported, owner_count);
     for (unsigned i = 0; i < txn->part_count; i++) {
         struct multi_batch *batch = &txn->parts[i].batch;

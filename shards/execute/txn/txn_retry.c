@@ -35,7 +35,6 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/slots/slot_check.h"
 #include "shards/request/stats/monitor.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/script_store/script_state.h"
 
@@ -189,7 +188,7 @@ void txn_retry_write_step(struct shard *shard, struct deferred *deferred, struct
  * with the error. EXEC is not refused as a whole; each of its commands is checked when it runs. */
 static bool admit_user(struct shard *shard, struct request *r) {
     struct buf error = {0};
-    bool is_killed = r->to.conn->close_reason == CONN_CLOSED_BY_KILL && !INJECTED(RETRY_AFTER_KILL);
+    bool is_killed = r->to.conn->close_reason == CONN_CLOSED_BY_KILL;
     if (is_killed)
         buf_put_bytes(&error, reply_err_text(REPLY_ERR_UNBLOCKED));
     bool is_allowed = !is_killed && acl_enforce_recheck(shard, r, &error);

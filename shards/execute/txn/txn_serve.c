@@ -21,7 +21,6 @@
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/callback.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
 
@@ -302,7 +301,7 @@ bool txn_serve_prepare(const struct conn *conn, struct request *r, const struct 
     if (LIKELY(plan->count == 0) || (r->flags & REQUEST_IS_STREAMED)) /* see wait_queue_serve_before */
         return false;
     bool is_contested = plan->count > 1 || serve_may_overtake(conn, plan);
-    bool is_needed = (is_contested || plan->needs_all_keys) && !INJECTED(LATE_SERVING);
+    bool is_needed = is_contested || plan->needs_all_keys;
     if (is_needed && (is_contested || shard_set_count(&plan->shards) > 1))
         r->flags |= REQUEST_LEAVES_READY;
     return is_needed;

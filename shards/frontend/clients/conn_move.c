@@ -38,7 +38,6 @@
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/request/waiting/intake.h"
 #include "shards/request/waiting/writer_hold.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
 #include "shards/runtime/traffic_counters.h"
@@ -81,8 +80,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
     conn_set_host(conn, &shard->host);
     shard_conn_of(conn)->route.iteration = 0;
     shard->watch->watching_clients += multi_watch_count(conn) != 0;
-    if (!INJECTED(MOVE_LISTED_LATE))
-        accept_add_conn(shard, conn); /* I1 */
+    accept_add_conn(shard, conn); /* I1 */
     shard->engine.counters[COUNTER_moved_clients]++;
     if (atomic_load_explicit(&shard->server->is_stopping, memory_order_acquire)) {
         conn_close(conn, CONN_CLOSED_BY_SHUTDOWN); /* the shard may have closed its clients already */
@@ -106,8 +104,6 @@ static void start_arrivals(struct shard *shard) {
     LINK_POP_EACH (struct moved_conn, moved, &shard->conn_move->arrivals, link) {
         struct conn *conn = moved->conn; /* I2 */
         mem_free(moved);
-        if (INJECTED(MOVE_LISTED_LATE))
-            accept_add_conn(shard, conn);
         if (conn_attach(conn))
             resume_after_inbox(shard, conn);
     }
@@ -136,7 +132,7 @@ static bool try_hold(struct shard *shard, struct conn *conn) {
 }
 
 static bool has_no_pending_work(const struct conn *conn) {
-    bool is_answered = (conn->in_flight == 0 && conn_is_drained(conn)) || INJECTED(MOVE_IN_FLIGHT);
+    bool is_answered = conn->in_flight == 0 && conn_is_drained(conn);
     return is_answered && !io_stream_is_borrowing(&conn->stream) && !link_is_linked(&conn->output_link);
 }
 

@@ -72,7 +72,6 @@
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/request/waiting/writer_hold.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/search/definitions/definitions.h"
 #include "shards/storage/health/health.h"
@@ -226,8 +225,7 @@ ATTR_HOT_INLINE bool route_try_batch(struct shard *shard, struct conn *conn, uns
                                      struct request *r) {
     bool is_chained = UNLIKELY(shard->has_lsns) && request_may_write(r) &&
                       !(r->flags & REQUEST_IS_STREAMED) && outbox_chain(shard, conn, conn->order.next, owner);
-    if (owner == shard->index && !is_chained &&
-        (shard_conn_of(conn)->route.iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES)))
+    if (owner == shard->index && !is_chained && shard_conn_of(conn)->route.iteration != shard->iteration)
         return false;
     r->to = (struct reply_to){
         .conn = conn, .position = route_open_position(conn), .coordinator = (uint16_t)shard->index};
@@ -469,7 +467,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         shard_conn_of(conn)->route.until[ROUTE_READS_CLOCK] = conn->order.next;
     if (route_wait_holds_later(r))
         conn->wait_position = conn->order.next;
-    else if (lock_wait_is_unordered(r) && !(INJECTED(NO_RESTART_WAIT) && !request_may_write(r)))
+    else if (lock_wait_is_unordered(r))
         conn->wait_position = shard_conn_of(conn)->route.run_wait_position = conn->order.next;
     if (turn_take_txn_limit(shard, conn) && conn->wait_position != conn->order.next)
         conn->wait_position = shard_conn_of(conn)->route.run_wait_position = conn->order.next;

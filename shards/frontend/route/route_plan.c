@@ -28,7 +28,6 @@
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/request_keys.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 /* A *subject* identifies a script in escalations.h, and is odd. Flipping this bit distinguishes a transaction with the
@@ -296,8 +295,7 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
                                    .coordinator = shard->index,
                                    .owner = shard->index,
                                    .has_all_keys = engine_has_all_keys(&shard->engine),
-                                   .emits_events =
-                                       shard->engine.ops.on_event != NULL && !INJECTED(ONE_PHASE_EVENTS)};
+                                   .emits_events = shard->engine.ops.on_event != NULL};
     p->needs.orders_events = UNLIKELY(p->needs.emits_events) && request_may_write(r) &&
                              !(r->flags & REQUEST_FROM_PRIMARY) && pubsub_has_subscribers(shard->server);
     command_keys_init(&p->keys);
@@ -400,7 +398,7 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
         plan.sets_wait_position |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
     }
     txn_serve_follow(shard, conn, &wakes, needs_serving);
-    if (plan.sets_wait_position && !(INJECTED(NO_RETRY_WAIT) && r->command->group == GROUP_SCRIPTING))
+    if (plan.sets_wait_position)
         conn->wait_position = conn->order.next;
     planned_deinit(&p);
 }

@@ -4,7 +4,6 @@
 #include "shards/execute/scripts/scripting.h"
 #include "shards/execute/txn/multi.h"
 #include "shards/request/inflight/multi_batch.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/shard.h"
 #include "shards/search/definitions/definitions.h"
 
@@ -57,8 +56,7 @@ static bool route_time_may_pass(const struct conn *conn, const struct conn_reque
 
 bool route_wait_for_earlier(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command) {
-    return (route_wait_is_ordered(conn, command) && !route_time_may_pass(conn, parsed) &&
-            !INJECTED(KEYLESS_OVERTAKES)) ||
+    return (route_wait_is_ordered(conn, command) && !route_time_may_pass(conn, parsed)) ||
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
             scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
            route_may_overtake_events(shard, conn, parsed, command);

@@ -160,7 +160,6 @@ static void catch_up(struct shard *shard, enum goal goal) {
             atomic_store(&local->awaited[goal], next); /* I1 */
         YIELD_POINT();
         uint64_t round = atomic_load(reached);
-        round += goal == GOAL_ACKED && INJECTED(ACK_LATER_ROUND);
         if (round < next)
             break;
         lsn = take_marks(cuts, round, UINT64_MAX).end;
@@ -231,7 +230,7 @@ static void switch_acks(struct shard *shard, bool is_inherited) {
         return;
     if (is_wanted) {
         commit_set_limit(shard, COMMIT_REPLICAS, commit_cut(shard));
-        if (is_inherited && !INJECTED(ACK_INHERITED))
+        if (is_inherited)
             commit_note_unkeyed(shard, COMMIT_EFFECT_DATA);
         return;
     }
@@ -382,7 +381,7 @@ static void advance_acked(struct shard *shard, int64_t limit) {
     const struct config *config = shard->engine.config;
     struct repl_primary *primary = server->repl.primary;
     struct mark_array *ends = &primary->goals->ends[GOAL_ACKED];
-    int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
+    int needed = config_replication(config)->min_replicas_to_ack;
     uint64_t round = 0;
     while (ends->count != 0 && (int64_t)ends->items[0].end <= limit &&
            repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)

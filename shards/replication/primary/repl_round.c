@@ -75,7 +75,6 @@
 #include "shards/request/slots/slot_stats.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/delivery.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/persistence/snapshot.h"
 
@@ -282,8 +281,6 @@ ATTR_NOINLINE static bool flush_to_senders(struct shard *shard, bool is_in_reque
     if (local->log.is_on && !link_is_empty(&local->senders) &&
         (limit = repl_log_taken_lsn(&local->log)) == UINT64_MAX)
         limit = commit_cut(shard);
-    if (INJECTED(REPLY_BEFORE_STREAM))
-        limit = UINT64_MAX;
     if (limit != commit_get_limit(shard->commit, COMMIT_STREAMS))
         commit_set_limit(shard, COMMIT_STREAMS, limit);
     return local->has_unsent;
@@ -355,7 +352,7 @@ static bool confirm_sparse(struct shard *shard, struct repl_round *round) {
         return verdict == VERDICT_CONFIRMED;
     baton_fence(&shard->baton);
     SHARD_SET_FOR_EACH (i, &round->skipped) {
-        if (!is_quiet(shard->server->shards[i]) && !INJECTED(SKIP_UNCONFIRMED))
+        if (!is_quiet(shard->server->shards[i]))
             own = VERDICT_CANCELED;
     }
     YIELD_POINT();

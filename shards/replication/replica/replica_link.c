@@ -42,7 +42,6 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/request/gate/gate.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/eviction.h"
@@ -358,8 +357,7 @@ static void copy_from_streams(const struct server *server, struct buf *out) {
     uint64_t whole_bytes[SHARDS_MAX] = {};
     if (!find_whole_rounds(replica, records, whole_bytes) || has_bad_frame)
         repl_cut_to_prefix(records, count, whole_bytes);
-    if (!INJECTED(NO_CUT))
-        repl_cut(records, count);
+    repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
 }
 

@@ -46,7 +46,6 @@
 #include "shards/runtime/batch.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/storage/persistence/aof.h"
 
 #include <stdlib.h>
@@ -232,7 +231,7 @@ static ATTR_NOINLINE void log_rounds(struct shard *shard, const struct replica_r
 static void run_batches(struct shard *shard, const struct replica_task *task,
                         const struct replica_batch *batches, unsigned count) {
     struct commit_member *member = task->commit_member;
-    bool is_logged = count != 0 && shard->aof != NULL && !INJECTED(NO_ROUND_TXN);
+    bool is_logged = count != 0 && shard->aof != NULL;
     if (member != NULL)
         commit_begin_group(shard, member);
     if (is_logged)
@@ -261,7 +260,7 @@ static void on_apply(struct shard *shard, struct message *message) {
     bool is_host = task->parts.count != 0;
     if (is_host)
         on_task(shard, message);
-    if (list.count > 1 && !INJECTED(UNSORTED_BATCHES))
+    if (list.count > 1)
         qsort(list.items, list.count, sizeof *list.items, replica_route__compare); /* I3 */
     uint64_t begun = cycles_now();
     run_batches(shard, task, list.items, (unsigned)list.count);
@@ -329,7 +328,7 @@ static void begin_routing(struct shard *shard, struct replica_rounds *rounds) {
 /* I5 */
 static void prepare_txn(struct shard *shard, struct replica_rounds *rounds) {
     rounds->txn_id = shard_next_txn_id(shard);
-    if (!shard->has_lsns || shard_set_is_empty(&rounds->destinations) || INJECTED(NO_ROUND_GROUP))
+    if (!shard->has_lsns || shard_set_is_empty(&rounds->destinations))
         return;
     struct commit_group *group = commit_group_new(&rounds->destinations);
     unsigned rank = 0;

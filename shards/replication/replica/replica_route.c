@@ -18,7 +18,6 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/request/stats/monitor.h"
 #include "shards/runtime/batch.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/storage/memory/eviction.h"
 
 enum { KEEP_BYTES = 256 << 10, KEEP_REPLIES = 16384 };
@@ -287,7 +286,6 @@ void replica_route__run(struct shard *shard, const struct conn *like, struct buf
         bool is_joined_to_next = has_next && is_joined(&reader, &record);
         bool is_published = record.kind == REPL_RECORD_MESSAGE ||
                             (is_joined_to_next && !is_joined_to_last && has_message(reader)); /* I2 */
-        is_published &= !INJECTED(NO_MESSAGE_SLICE);
         struct route_step step = {.order = repl_record_order(&record),
                                   .db = record.db,
                                   .begins_slice = !is_joined_to_last && (is_after_fence || is_published),

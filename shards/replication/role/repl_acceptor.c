@@ -65,8 +65,6 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
         .data = classify_data(server),
         .history = server->repl.history->adoptions,
         .offset = server->repl.history->backlog.end,
-        .injects_own_term_counts = INJECTED(OWN_TERM_COUNTS),
-        .injects_any_claim_deposes = INJECTED(ANY_CLAIM_DEPOSES),
     };
 }
 

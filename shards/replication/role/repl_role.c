@@ -281,7 +281,7 @@ static void promote(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     if (INJECTED(NO_UNAPPLIED))
         replica_unapplied_clear(&replica->unapplied);
-    if (INJECTED(UNAPPLIED_OLD_ID) ? replica_unapplied_is_empty(&replica->unapplied) : !role->has_own_id)
+    if (!role->has_own_id)
         repl_role__renew_id(shard);
     if (!history->is_active) /* the data that it follows is gone */
         replica_unapplied_clear(&replica->unapplied);

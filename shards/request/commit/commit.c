@@ -53,7 +53,6 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "shards/runtime/batch.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 void commit_init(struct commit *commit, unsigned shard_count, const atomic_bool *is_aof_lost) {
@@ -87,7 +86,6 @@ uint64_t commit_reserve(struct shard *shard, bool is_part) {
     (void)commit_cut(shard);
     uint64_t lsn = commit_use_lsn(commit);
     (void)commit_cut(shard);
-    is_part &= shard->aof != NULL || !INJECTED(NO_STREAM_GROUP);
     if (is_part && MIN_OF(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX)
         commit_queue_add_part(&commit->groups, lsn);
     return lsn;
@@ -218,7 +216,7 @@ void commit_abandon(struct shard *shard) {
     struct commit *commit = shard->commit;
     if (commit->limits[COMMIT_REPLICAS] == UINT64_MAX)
         return;
-    if (commit->newest[LSN_IS_REPLICATED] > commit->limits[COMMIT_REPLICAS] && !INJECTED(ACK_ON_DEMOTION))
+    if (commit->newest[LSN_IS_REPLICATED] > commit->limits[COMMIT_REPLICAS])
         atomic_store_explicit(&commit->abandoned, commit_cut(shard), memory_order_relaxed); /* I4 */
     commit_set_limit(shard, COMMIT_REPLICAS, UINT64_MAX);
 }

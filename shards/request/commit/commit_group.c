@@ -17,7 +17,6 @@
 #include "shards/request/commit/commit_group.h"
 
 #include "core/base/mem.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
 
 #include <stdatomic.h>
@@ -171,8 +170,7 @@ void commit_queue_end(struct commit_queue *queue, struct shard_set *notify) {
 }
 
 static bool is_committed(const struct commit_member *member) {
-    return INJECTED(NO_PART_WAIT) ||
-           atomic_load_explicit(&member->successor, memory_order_acquire) == member->group; /* I2 */
+    return atomic_load_explicit(&member->successor, memory_order_acquire) == member->group; /* I2 */
 }
 
 uint64_t commit_queue_limit(struct commit_queue *queue, uint64_t stored_lsn, struct shard_set *notify) {

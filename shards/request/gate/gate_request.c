@@ -14,7 +14,6 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 /* The reasons that any thread may open. Each shard polls for their end. */
@@ -148,8 +147,7 @@ static uint32_t find_retry_exemptions(const struct shard *shard, const struct re
     const struct conn *conn = r->to.conn;
     /* A request inside a global transaction is the one that has placed the hold. */
     uint32_t exempt = shard_stops_all(shard) ? GATE_BIT(GATE_HOLD) : 0;
-    if ((r->flags & REQUEST_FROM_PRIMARY) || INJECTED(RETRY_IN_PAUSE) ||
-        (conn->close_asap && atomic_load(&shard->server->is_stopping)))
+    if ((r->flags & REQUEST_FROM_PRIMARY) || (conn->close_asap && atomic_load(&shard->server->is_stopping)))
         return exempt | ~GATE_BIT(GATE_HOLD);
     /* A transaction with MIGRATE has paused its keys itself, until it has run. */
     if (shard_conn_of(conn)->migrate_job != NULL)

@@ -17,7 +17,6 @@
 #include "shards/request/inflight/report_queue.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/barrier.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 /* The results of one CLIENT LIST can take megabytes, and thousands of clients may send it at the same time. A few
@@ -60,8 +59,7 @@ struct scatter_gather {
 #define GATE_EXCLUSION (UINT64_C(1) << 32)
 
 bool scatter_gather_try_exclude(struct server *server) {
-    bool is_excluded = atomic_fetch_add(&server->gather_gate, GATE_EXCLUSION) % GATE_EXCLUSION == 0 ||
-                       INJECTED(MOVE_IN_GATHER);
+    bool is_excluded = atomic_fetch_add(&server->gather_gate, GATE_EXCLUSION) % GATE_EXCLUSION == 0;
     if (!is_excluded)
         scatter_gather_end_exclusion(server);
     return is_excluded;
@@ -262,7 +260,7 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
         scatter_gather_collect_inline(shard, g);
         return;
     }
-    if (ops->is_barrier && !INJECTED(NO_GATHER_BARRIER)) {
+    if (ops->is_barrier) {
         static const struct barrier_ops barrier = {NULL, scatter_gather_on_exclusive,
                                                    scatter_gather_on_passed, LOCK_PASS_NONE};
         must(!ops->needs_thread && !ops->is_first_only);

@@ -95,7 +95,7 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
     undo->bytes +=
         bytes + cold_expanded_bytes(kv->entry); /* an attempt cannot compress what it has promoted */
     key->copy = entry_dup(kv->entry, kv->key);
-    key->pin = cold_pin(undo->x->engine, INJECTED(UNDO_STUB_UNPINNED) ? NULL : key->copy);
+    key->pin = cold_pin(undo->x->engine, key->copy);
     return key->copy != NULL;
 }
 
@@ -213,7 +213,7 @@ static void undo_effects(const struct undo *undo) {
     }
     for (unsigned i = 0; i < lent->key_count; i++)
         lent->keys[i].uses = (struct lent_uses){0};
-    for (unsigned i = 0; i < lent->owner_count && !INJECTED(KEEP_LENT_EFFECTS); i++) {
+    for (unsigned i = 0; i < lent->owner_count; i++) {
         buf_deinit(&lent->effects[i].text);
         lent->effects[i] = (struct lent_effects){.db = -1};
     }

@@ -30,7 +30,6 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/delivery.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/yield.h"
@@ -301,7 +300,7 @@ struct shard *busy_loop_begin(struct shard *actor) {
     for (unsigned i = 0; i < server->shard_count; i++)
         if (pthread_equal(server->shards[i]->thread, pthread_self()))
             host = server->shards[i];
-    if (host && host != actor && !INJECTED(NO_HANDOFF))
+    if (host && host != actor)
         atomic_store_explicit(&actor->busy_loop->handoff, HANDOFF_OPEN, memory_order_release);
     return host;
 }

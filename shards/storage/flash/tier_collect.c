@@ -23,7 +23,6 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/exec/databases.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_fetch.h"
@@ -144,8 +143,7 @@ static void collect_pass_on(struct tier *tier, struct collection *c) {
     if (atomic_load(&c->region->collections) < COLLECT_DOUBLINGS_MAX)
         atomic_fetch_add(&c->region->collections, 1);
     atomic_store(&c->region->workers, 0); /* I1 */
-    if (!INJECTED(COLLECTION_KEEPS_PIN))
-        tier_file_release(tier->file, c->region, TIER_PIN);
+    tier_file_release(tier->file, c->region, TIER_PIN);
     atomic_fetch_sub(&tier->file->collections, 1);
     mem_free(c);
 }

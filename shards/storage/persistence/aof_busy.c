@@ -7,7 +7,6 @@
  *       reservation is unfilled and the caller has rejected the requests waiting in the inbox. */
 #include "core/exec/exec.h"
 #include "shards/request/inflight/undo_log.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_internal.h"
@@ -15,7 +14,7 @@
 /* Turns the effects of earlier commands into a frame, leaving only the running command's in the buffer. */
 static void split_effects(struct aof *aof) {
     struct engine *engine = &aof->shard->engine;
-    size_t before = INJECTED(BUSY_EFFECTS_WRITTEN) && !aof->shard->undo ? engine->effects.len : aof->seen;
+    size_t before = aof->seen;
     if (before == 0)
         return;
     int db = engine->effects_db;

@@ -18,7 +18,6 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "persist/aof/journal_file.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/persistence/aof_state.h"
@@ -134,7 +133,7 @@ static void flush_build_block(struct aof_journal *journal) {
         journal->offset = spares_durable ? JOURNAL_FILE_HEADER_BYTES : journal->durable_end;
     }
     if (journal->offset + bytes_max > journal->capacity)
-        journal->offset = INJECTED(JOURNAL_EARLY_REUSE) ? JOURNAL_FILE_HEADER_BYTES : journal->capacity;
+        journal->offset = journal->capacity;
     if (journal->offset == journal->capacity || journal->records.len == 0)
         return;
     journal_file_put_block(&journal->block, journal->id, ++journal->number, buf_bytes(&journal->records));

@@ -33,7 +33,6 @@
 #include "persist/aof/aof_dir.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/background_io.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
@@ -109,7 +108,7 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     watch->is_foreign = check->state == WORKDIR_FOREIGN;
     bool is_orphaned = check->is_orphaned && has_aof(server); /* I1 */
     bool is_confirmed = is_orphaned && (watch->is_suspect || check->done != NULL);
-    if (is_confirmed && !atomic_load(&server->is_stopping) && !INJECTED(ORPHANED_AOF_KEPT))
+    if (is_confirmed && !atomic_load(&server->is_stopping))
         aof_rewrite_note_orphaned(server, check->why);
     watch->is_suspect = is_orphaned && !is_confirmed;
     watch->next_ns = io_fresh_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);

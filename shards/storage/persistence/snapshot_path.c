@@ -11,7 +11,6 @@
 #include "core/io/io_system.h"
 #include "core/os/runtime_file.h"
 #include "core/os/workdir.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/persistence/dir_watch.h"
 
@@ -71,8 +70,7 @@ enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) {
     struct io_fs *fs = p->server->fs;
     char kept[sizeof p->path + 32];
     enum err e;
-    if (p->is_in_new_dir && watch->kept_snapshots < KEPT_SNAPSHOTS_MAX && snapshot_path_is_foreign(p) &&
-        !INJECTED(FOREIGN_SNAPSHOT_LOST)) {
+    if (p->is_in_new_dir && watch->kept_snapshots < KEPT_SNAPSHOTS_MAX && snapshot_path_is_foreign(p)) {
         snprintf(kept, sizeof kept, "%s.replaced-%lld", p->path, (long long)io_clock_ms(CLOCK_REALTIME));
         if (io_fs_link(fs, p->path, kept) != ERR_OK && (e = io_fs_rename(fs, p->path, kept)) != ERR_OK)
             return e;

@@ -17,7 +17,6 @@
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/journal_file.h"
 #include "persist/aof/tail_table.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/persistence/aof_journal.h"
 #include "shards/storage/persistence/aof_state.h"
@@ -150,7 +149,7 @@ void recovery__scan(struct recovery *r, unsigned k) {
     }
     if (r->is_aof_in_use)
         return;
-    s->reader.patch = INJECTED(JOURNAL_IGNORED) ? NULL : &r->patches[k];
+    s->reader.patch = &r->patches[k];
     e = segment_scan(&s->reader, &s->scan, why, sizeof why);
     if (e == ERR_CORRUPT)
         recovery_fail_repairable(r, k, why);
@@ -347,7 +346,7 @@ static enum err recovery_write_again(struct recovery *r, struct recovery_segment
         .to_fd = fd,
         .from_offset = at,
         .to_offset = at,
-        .bytes = INJECTED(TRUST_CACHE) ? 0 : s->tail.end - at,
+        .bytes = s->tail.end - at,
         .on_chunk = recovery_on_chunk,
         .ctx = s,
     });

@@ -5,9 +5,7 @@
  * SIM_COUNTERS=1 the counters of a tier or of compression.
  *
  * Code between two yield points is atomic here, so add a YIELD_POINT wherever another thread could observe an
- * intermediate state. For each new rule of ordering or durability, add a bug to injected_bugs.h. If finding it takes
- * many seeds, add the seed to `first_seeds` in cmake/tests.cmake. A new row in an existing workload changes what those
- * seeds do; a new workload leaves them alone if it is off under --inject. */
+ * intermediate state. */
 #include "test/sim/harness/seeds.h"
 
 #include "core/base/attr.h"
@@ -41,7 +39,7 @@ enum seeds_tier seeds_tier_of(uint64_t seed) {
         [2] = SEEDS_TIER_USUAL, [6] = SEEDS_TIER_FLASH, [11] = SEEDS_TIER_USUAL, [19] = SEEDS_TIER_USUAL};
     const char *name = getenv("SIM_TIER");
     if (name == NULL)
-        return seeds_injected == INJECTED_NOTHING ? shares[seed % PERIOD] : SEEDS_TIER_NONE;
+        return shares[seed % PERIOD];
     if (strcmp(name, "none") == 0)
         return SEEDS_TIER_NONE;
     must(strcmp(name, "usual") == 0 || strcmp(name, "flash") == 0);
@@ -52,15 +50,14 @@ bool seeds_has_compression(uint64_t seed) {
     enum { PERIOD = 17 }; /* the simulators choose nothing else by this modulus */
     const char *choice = getenv("SIM_COMPRESS");
     if (choice == NULL)
-        return seeds_injected == INJECTED_NOTHING &&
-               (seed % PERIOD == 1 || seed % PERIOD == 6 || seed % PERIOD == 11);
+        return seed % PERIOD == 1 || seed % PERIOD == 6 || seed % PERIOD == 11;
     must(strcmp(choice, "yes") == 0 || strcmp(choice, "no") == 0);
     return strcmp(choice, "yes") == 0;
 }
 
 bool seeds_has_members(uint64_t seed) {
     enum { PERIOD = 13 }; /* the simulators choose nothing else by this modulus */
-    return seed % PERIOD == 4 && seeds_injected == INJECTED_NOTHING;
+    return seed % PERIOD == 4;
 }
 
 enum seeds_fault seeds_fault_of(uint64_t seed) {
@@ -74,7 +71,7 @@ enum seeds_fault seeds_fault_of(uint64_t seed) {
     if (seeds_tier_of(seed) == SEEDS_TIER_FLASH)
         return SEEDS_FAULT_NONE;
     if (name == NULL)
-        return seeds_injected == INJECTED_NOTHING ? shares[seed % PERIOD] : SEEDS_FAULT_NONE;
+        return shares[seed % PERIOD];
     unsigned fault = 0;
     while (strcmp(name, names[fault]) != 0)
         must(++fault < COUNT_OF(names));

@@ -22,20 +22,17 @@ enum seeds_tier {
     SEEDS_TIER_FLASH, /* the workload `flash`, in the programs that have it */
 };
 
-/* Whether a seed runs with a flash tier. SIM_TIER=none, usual or flash decides that for all seeds. Without it, no seed
- * has a tier while a bug is injected. */
+/* Whether a seed runs with a flash tier. SIM_TIER=none, usual or flash decides that for all seeds. */
 enum seeds_tier seeds_tier_of(uint64_t seed);
 
-/* Whether a seed runs with compression. SIM_COMPRESS=yes or no decides that for all seeds. Without it, no seed
- * does while a bug is injected. */
+/* Whether a seed runs with compression. SIM_COMPRESS=yes or no decides that for all seeds. */
 bool seeds_has_compression(uint64_t seed);
 
-/* Whether a seed runs the workload `members`. None does while a bug is injected, so that the seeds in
- * cmake/tests.cmake keep their runs. */
+/* Whether a seed runs the workload `members`. */
 bool seeds_has_members(uint64_t seed);
 
 enum seeds_fault { SEEDS_FAULT_NONE, SEEDS_FAULT_BUSY, SEEDS_FAULT_REPLACED_DIR };
 
 /* Whether a seed has busy scripts or a replaced directory. SIM_FAULT=none, busy or replaced-dir decides that for all
- * seeds. Without it, no seed has either while a bug is injected. Seeds of SEEDS_TIER_FLASH never do. */
+ * seeds. Seeds of SEEDS_TIER_FLASH never do. */
 enum seeds_fault seeds_fault_of(uint64_t seed);
