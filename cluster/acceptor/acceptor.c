@@ -55,7 +55,7 @@
 #include "cluster/acceptor/acceptor_internal.h"
 
 uint64_t acceptor__random_name(struct acceptor *w) {
-    return (rng_next(&w->rng) >> 2 | UINT64_C(1) << 62) & ~UINT64_C(1); /* version 0.2 refuses an odd ID */
+    return rng_next(&w->rng) >> 2 | UINT64_C(1) << 62;
 }
 
 void acceptor__adopt(struct acceptor *w, const struct acceptor_record *record) {

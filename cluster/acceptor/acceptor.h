@@ -53,7 +53,6 @@ struct acceptor_follower {
     int port;
     uint64_t serial;      /* greater for a later connection */
     int64_t acked_offset; /* -1: none */
-    bool reads_announcements;
 };
 
 /* A primary's notes on one of its members. */

@@ -265,7 +265,7 @@ enum acceptor_duty acceptor_see(struct acceptor *w, const struct acceptor_follow
     bool may_return_as_member = acceptor_view(w)->needed == 0 && !acceptor__is_saved(w);
     if (!has_acked || !is_outdated(w, ticket) || ticket->sent.end != 0 || may_return_as_member)
         return ACCEPTOR_DUTY_NONE;
-    return follower->reads_announcements ? ACCEPTOR_DUTY_ANNOUNCE : ACCEPTOR_DUTY_DISCONNECT;
+    return ACCEPTOR_DUTY_ANNOUNCE;
 }
 
 void acceptor_note_announced(const struct acceptor *w, struct acceptor_ticket *ticket, int64_t end) {

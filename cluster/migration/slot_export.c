@@ -182,7 +182,7 @@ static const char *why_unknown(const struct engine *engine, enum repl_level leve
     if (is_valid && !repl_level_can_apply(level, REPL_LEVEL_REDIS_8_12) &&
         repl_relay_excluded_levels(r->command, r->argc, r->argv) ==
             repl_level_excluded_by(REPL_LEVEL_REDIS_8_12))
-        return "which here needs Basalt 0.2, or Redis 8.12 and repl-redis8-version 8.12";
+        return "which here needs Basalt, or Redis 8.12 and repl-redis8-version 8.12";
     if (engine->names != NULL && !repl_names_can_relay(engine, r))
         return "which rename-command has changed here; see repl-command-names";
     if (is_valid && repl_types_level_of_call(engine->config, r->command, r->argv) == REPL_LEVEL_BASALT)

@@ -61,15 +61,10 @@ static void put_auth(const struct slot_import *import, struct buf *out) {
     resp_auth_put(out, "AUTH", CONN_USER_INTERNAL, bytes_cstr(import->secret));
 }
 
-/* A source of version 0.2.0 needs all three capabilities. Later ones look only at the last. */
 static void put_node_id(const struct slot_import *import, struct buf *out) {
-    struct resp_out resp = slot_task_put_command(out, "CONF", 8);
+    struct resp_out resp = slot_task_put_command(out, "CONF", 4);
     resp_bulk_cstr(&resp, "NODE-ID");
     resp_bulk_cstr(&resp, import->task->dest);
-    resp_bulk_cstr(&resp, "CAPA");
-    resp_bulk_cstr(&resp, "basalt");
-    resp_bulk_cstr(&resp, "CAPA");
-    resp_bulk_cstr(&resp, "renounce");
     resp_bulk_cstr(&resp, "CAPA");
     resp_bulk_cstr(&resp, REPL_LEVEL_CAPABILITY);
 }

@@ -30,7 +30,7 @@ struct slot_import {
     struct slot_import_channel channels[SLOT_IMPORT_CHANNELS];
     bool has_everything; /* STREAM-EOF has been reached */
     bool is_permanent;   /* the task has failed in a way that a retry would repeat */
-    bool is_from_basalt; /* the source has acknowledged CAPA basalt */
+    bool is_from_basalt; /* the source has acknowledged REPL_LEVEL_CAPABILITY */
     bool has_progress;   /* the caller sets it on input */
 
     /* Private. */

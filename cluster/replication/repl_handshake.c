@@ -23,11 +23,11 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
     h->option_replies++;
 }
 
-/* Tells a Basalt primary what this version has added. */
+/* Without `announcements`, a primary of version 0.3 disconnects the replica at each change of the membership. */
 static void put_version_capabilities(struct repl_handshake *h) {
     struct resp_out out = resp_command(&h->options, 5, "REPLCONF");
     resp_pair(&out, "capa", BYTES_LIT(REPL_LEVEL_CAPABILITY));
-    resp_pair(&out, "capa", BYTES_LIT(REPL_ANNOUNCEMENTS_CAPABILITY));
+    resp_pair(&out, "capa", BYTES_LIT("announcements"));
     h->option_replies++;
 }
 
@@ -130,7 +130,7 @@ void repl_handshake_put_ack(struct buf *out, const struct repl_ack *ack) {
         resp_pair(&request, "FACK", NUM_TEXT(ack->fsynced));
     if (ack->asks_to_join)
         resp_pair(&request, "JOIN", BYTES_LIT("group"));
-    if (ack->is_relaying) /* version 0.2.0 looks for this pair only at the end */
+    if (ack->is_relaying)
         resp_pair(&request, "RELAY", BYTES_LIT("stock"));
 }
 

@@ -41,7 +41,6 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
         peer->is_identified = true;
     }
     peer->has_eof |= bytes_is_word(value, "eof");
-    peer->reads_announcements |= bytes_is_word(value, REPL_ANNOUNCEMENTS_CAPABILITY);
     peer->keeps_data |= bytes_is_word(value, REPL_KEEPS_DATA_CAPABILITY);
     peer->has_moved |= bytes_is_word(value, REPL_MOVED_CAPABILITY);
     return NULL;
@@ -148,9 +147,8 @@ unsigned repl_peer_data_version(enum repl_level level) {
 
 const char *repl_peer_limitation(enum repl_level level, bool needs_8_12) {
     if (needs_8_12 && !repl_level_can_apply(level, REPL_LEVEL_REDIS_8_12))
-        return "new vector and count-min sketch options, BLESS and TTLs of set members need Basalt 0.2 or "
-               "Redis 8.12; "
-               "upgrade this replica, or set "
-               "repl-redis8-version if it is Redis 8.12";
+        return "new vector and count-min sketch options, BLESS and TTLs of set members need Basalt or Redis "
+               "8.12; "
+               "upgrade this replica, or set repl-redis8-version if it is Redis 8.12";
     return level_facts[level].limitation;
 }

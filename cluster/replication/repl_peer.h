@@ -11,9 +11,8 @@
 
 enum { REPL_PEER_HOST_MAX = 256 };
 
-#define REPL_ANNOUNCEMENTS_CAPABILITY "announcements"
-#define REPL_KEEPS_DATA_CAPABILITY    "keeps-data"
-#define REPL_MOVED_CAPABILITY         "moved"
+#define REPL_KEEPS_DATA_CAPABILITY "keeps-data"
+#define REPL_MOVED_CAPABILITY      "moved"
 
 /* Initially all zero. */
 struct repl_peer {
@@ -31,11 +30,10 @@ struct repl_peer {
         REPL_FILTER_NONE,
         REPL_FILTER_FUNCTIONS,
         REPL_FILTER_EMPTY
-    } filter;                 /* other than NONE: wants no keys */
-    bool reads_announcements; /* it takes changes of the membership from the stream */
-    bool keeps_data;          /* it has this server's earlier data, and a failover could promote it */
-    bool has_moved;           /* it is a member of a group whose primary had another address */
-    bool is_fetching;         /* it is a candidate, to which this server has answered as a source */
+    } filter;         /* other than NONE: wants no keys */
+    bool keeps_data;  /* it has this server's earlier data, and a failover could promote it */
+    bool has_moved;   /* it is a member of a group whose primary had another address */
+    bool is_fetching; /* it is a candidate, to which this server has answered as a source */
     struct acceptor_ticket ticket;
 };
 

@@ -55,21 +55,20 @@ static bool send_term(struct sentinel_node *node, const char *option) {
 /* Nodes that have all lost their files take their configured roles, and no failover is possible before they have a
  * membership. An absent node may still have the former group's data.
  *
- * The primary is told even without min-replicas-to-ack, so that its membership forms as soon as that is set.
- * Version 0.2 aborts if it is told during a busy script, so it is told only while it waits for its first term. */
+ * The primary is told even without min-replicas-to-ack, so that its membership forms as soon as that is set. */
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
     const struct sentinel_group *group = primary->group;
     const struct sentinel_report *report = &primary->report;
     bool has_members = false;
     SENTINEL_EACH_DATA_NODE(node, group) {
-        has_members |= node->report.acceptor.count != 0 && report->is_after_0_2;
+        has_members |= node->report.acceptor.count != 0;
         if (primary != group->primary && node != primary &&
             !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
             return;
     }
     bool may_ask = report->acceptor.needed != 0 || primary->replconf_denied_at < primary->link->opened_at;
-    may_ask &= report->is_after_0_2 || (report->acceptor.needed != 0 && report->acceptor.promised == 0);
-    if (report->is_primary && may_ask && sentinel_election_is_informed(group) && !group->sentinel->tilt_at &&
+    may_ask &= report->is_basalt && report->is_primary;
+    if (may_ask && sentinel_election_is_informed(group) && !group->sentinel->tilt_at &&
         !sentinel_group_is_changing(group))
         (void)sentinel_fencing_send(primary, "SUPERVISE", has_members ? "members" : "yes");
 }

@@ -129,7 +129,6 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->has_unresolved_replica = false;
     report->is_stopping = bytes_is_word(health, "shutting-down");
     report->is_basalt = health.len != 0;
-    report->is_after_0_2 = find_field(text, "repl_persistent:").len != 0;
     report->is_volatile = bytes_is_word(find_field(text, "repl_persistent:"), "0");
     report->has_keys = find_field(text, "db").len != 0; /* an empty database has no line */
     report->has_save_error = bytes_is_word(find_field(text, "group_state_save_status:"), "err");

@@ -96,7 +96,7 @@ struct sentinel_report {
     /* A primary asks to be replaced by a replica that has this offset; -1: it does not. */
     int64_t handover_offset;
     bool is_stopping; /* the node is shutting down */
-    bool is_basalt, is_after_0_2;
+    bool is_basalt;
     bool has_keys, is_setting_off; /* see elector_node */
     int64_t written_at_ms;         /* see elector_node */
     bool is_volatile;              /* a restart loses its data; Redis and Valkey do not report this */

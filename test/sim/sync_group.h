@@ -330,8 +330,7 @@ static inline bool sync_serve(struct sync_group *g, struct sync_node *n, struct 
                                          .port = (int)(s - n->sessions) * g->port_step + 1,
                                          .serial = s->serial,
                                          .acked_offset =
-                                             s->acked != SYNC_NONE ? g->writes[s->acked].offset : -1,
-                                         .reads_announcements = true};
+                                             s->acked != SYNC_NONE ? g->writes[s->acked].offset : -1};
     enum acceptor_duty duty = has_input ? acceptor_see(w, &follower) : ACCEPTOR_DUTY_NONE;
     s->is_open = duty != ACCEPTOR_DUTY_DISCONNECT;
     if (duty == ACCEPTOR_DUTY_ANNOUNCE && !n->holds_writes && g->write_count < SYNC_WRITES_MAX) {

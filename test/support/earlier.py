@@ -6,8 +6,8 @@ import tempfile
 
 from support.server import ROOT
 
-# The versions from which a rolling upgrade works. They are the last commits of 0.2.0 and 0.3.0.
-EARLIER_VERSIONS = ("75687047", "5254ead2")
+# The versions from which a rolling upgrade works. This is the last commit of 0.3.0.
+EARLIER_VERSIONS = ("5254ead2",)
 
 
 def earlier_server(commit):

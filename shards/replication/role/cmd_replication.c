@@ -60,8 +60,6 @@ static void answer_capability(struct exec *x, struct repl_peer *peer) {
     } else if (bytes_is_word(x->argv[2], names)) {
         peer->has_same_names = true;
         RESP_SIMPLE_LIT(x->out, "OK names");
-    } else if (bytes_starts_with(x->argv[2], BYTES_LIT("names-"))) {
-        RESP_SIMPLE_LIT(x->out, "OK other-names"); /* version 0.2.0 takes a plain OK for the same names */
     } else {
         resp_ok(x->out);
     }

@@ -89,7 +89,6 @@ static struct acceptor_follower follower_of(const struct server *server, struct 
         .port = replica->peer.port,
         .serial = session->conn_id,
         .acked_offset = has_acked ? replica->ack.applied : -1,
-        .reads_announcements = replica->peer.reads_announcements,
     };
 }
 
@@ -273,24 +272,14 @@ static void announce(struct shard *shard, const struct acceptor *w) {
     repl_wake(shard);
 }
 
-/* A replica of version 0.2 reconnects to learn the membership. If it is far behind, it goes on until it could resume
- * from the backlog. */
-static bool can_reconnect(const struct server *server, const struct repl_replica *replica) {
-    return replica->state == REPL_STATE_ONLINE &&
-           (replica->peer.reads_announcements ||
-            server->repl.history->backlog.end - replica->ack.applied <=
-                (int64_t)config_replication(server->config)->repl_backlog_size / 2);
-}
-
 static void see_followers(struct shard *shard, struct acceptor *w, bool may_act) {
     struct server *server = shard->server;
     REPL_EACH_SESSION(session, server->repl.primary) {
         struct acceptor_follower follower = follower_of(server, session);
-        if (follower.reads_announcements) /* version 0.2 tells its setting only in the handshake */
-            follower.ticket->has_setting = session->replica.ack.asks_to_join;
+        follower.ticket->has_setting = session->replica.ack.asks_to_join;
         enum acceptor_duty duty = session->replica.is_tool ? ACCEPTOR_DUTY_NONE : acceptor_see(w, &follower);
         log_copy(shard, &server->repl.role->acceptor, &follower);
-        if (may_act && duty == ACCEPTOR_DUTY_DISCONNECT && can_reconnect(server, &session->replica))
+        if (may_act && duty == ACCEPTOR_DUTY_DISCONNECT && session->replica.state == REPL_STATE_ONLINE)
             repl_primary_drop(shard, session, NULL);
         if (may_act && duty == ACCEPTOR_DUTY_ANNOUNCE && may_announce(server)) {
             announce(shard, w);

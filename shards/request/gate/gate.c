@@ -460,11 +460,10 @@ bool gate_refuses_for_readers(const struct shard *shard, const struct command *c
     }
     if (!(atomic_load(&shard->server->gate->reader_levels) & repl_level_excluded_by(REPL_LEVEL_REDIS_8_12)))
         return false;
-    buf_printf(
-        error,
-        "ERR a replica or the destination of a slot migration cannot apply '%s'%s; upgrade it to Basalt "
-        "0.2, or set repl-redis8-version if it is Redis 8.12",
-        command->fullname, detail);
+    buf_printf(error,
+               "ERR a replica or the destination of a slot migration cannot apply '%s'%s; upgrade it, or set "
+               "repl-redis8-version if it is Redis 8.12",
+               command->fullname, detail);
     return true;
 }
 

@@ -7,7 +7,7 @@
 /* Raise it with any change to these messages, or to what rows, statistics and data types export. */
 enum { FORMAT_VERSION = 2 };
 
-/* A response without redirects lists no keys. This text in their place means is_flushed; version 0.2.0 ignores it. */
+/* A response without redirects lists no keys. This text in their place means is_flushed. */
 #define FLUSHED_MARK BYTES_LIT("flushed")
 
 enum { DIALECT_MAX = 4 };

@@ -180,7 +180,7 @@ def test_an_older_replica_stops_the_write_or_is_refused(new_server, options):
     assert client("WAIT", 1, 1) == 0
     wait_until(lambda: int(info(client, "master_repl_offset")) > replica.offset + 40)
     refused = RawReplica(server, replica.replid, replica.offset + 1, options)
-    assert "need Basalt 0.2 or Redis 8.12" in refused.reply
+    assert "need Basalt or Redis 8.12" in refused.reply
     refused.close()
     wait_until(lambda: server.log().count(" lost") == 2)
     assert client("PING") and "If it cannot load" not in server.log()
@@ -230,7 +230,7 @@ def test_the_full_sync_of_an_older_replica_stops_the_write_unless_the_last_was_r
     server = new_server(shards=1, args=ARGS)
     client = server.client()
     client.pipeline("SET k v", bless("k"))
-    assert not was_refused or "need Basalt 0.2" in RawReplica(server).reply
+    assert not was_refused or "need Basalt or" in RawReplica(server).reply
     client.pipeline("BLESS CLEAR k NO-EVICT", "CONFIG SET rdb-key-save-delay 100000000")
     replica = RawReplica(server, wait=False)
     wait_until(lambda: server.log().count("Starting a snapshot") == 1 + was_refused)
@@ -249,7 +249,7 @@ def test_redis_8_12_gets_the_mark_and_an_older_replica_in_a_chain_does_not(new_s
     assert client.pipeline("SET k v", bless("k")) == ["OK", 1]
     assert new.rdb.startswith(b"REDIS0017") and new.writes(client)[-1] == "BLESS SET k NO-EVICT"
     assert b"BLESS" not in old.file.read()
-    wait_until(lambda: "need Basalt 0.2" in middle.log())
+    wait_until(lambda: "need Basalt or" in middle.log())
 
 
 def test_the_script_of_the_migration_guide_leaves_a_snapshot_for_older_servers(new_server):
@@ -309,7 +309,7 @@ def test_slots_with_blessed_keys_do_not_move_to_redis_8_8(new_server, start_unti
     gate = start_until(source, dest, "basalt-0.2")
     gate.edit = lambda data: data.replace(b"basalt-0.2", b"other-capa")
     gate.opened.set()
-    wait_until(lambda: "needs Basalt 0.2" in status(source).get("last_error", ""))
+    wait_until(lambda: "needs Basalt, or" in status(source).get("last_error", ""))
     assert blessed(source) == ["{b}k"]
 
 

@@ -74,7 +74,7 @@ def test_only_a_stream_is_written_in_one_of_the_formats(new_server):
 
 
 def test_a_replica_gets_the_format_of_its_version(new_server):
-    """Source: the handshakes of Redis 7.0.15, Redis 8.8.0, Redis 8.12.2, Valkey 9.1.0, Basalt 0.2.0 and Basalt 0.3.0."""
+    """Source: the handshakes of Redis 7.0.15, Redis 8.8.0, Redis 8.12.2, Valkey 9.1.0 and Basalt 0.3.0."""
     server = new_server(shards=2, args={"rdbcompression": "no"})
     client = server.client()
     client("XADD", "s", "1-0", "f", TEXT)
@@ -82,7 +82,7 @@ def test_a_replica_gets_the_format_of_its_version(new_server):
     for options, redis8, form in (("", "auto", "legacy"), ("version 9.0.2", "auto", "legacy"), ("version 9.1.0", "auto", "current"),
                                   ("capa rdb-channel-repl", "8.2", "legacy"), ("capa rdb-channel-repl", "8.8", "current"),
                                   ("capa rdb-channel-repl", "8.12", "legacy"), ("version 9.2.2", "auto", "legacy"), ("rdb-only 1", "auto", "legacy"),
-                                  (basalt, "auto", "legacy"), (basalt + " capa current-listpacks", "auto", "legacy")):
+                                  (basalt, "auto", "legacy")):
         client("CONFIG", "SET", "repl-redis8-version", redis8)
         with closing(RawReplica(server, options=options.split())) as replica:
             assert formats_in(replica.rdb) == [form], options

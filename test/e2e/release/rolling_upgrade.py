@@ -199,17 +199,6 @@ def test_a_pair_with_sentinels(earlier, group, start_load):
     load.check_index(second)
 
 
-def test_a_busy_primary_survives_an_upgraded_sentinel(earlier, group):
-    """A package upgrades the sentinel of a machine together with its replica."""
-    primary = group.add_data("shards 1", "busy-reply-threshold 100", program=earlier)
-    watcher = group.add_sentinel(quorum=1)
-    wait_until(lambda: watcher.master()["runid"])
-    runner = primary.client()
-    runner.send("EVAL", "while true do end", 0)
-    wait_until(lambda: int(watcher.master()["last-ok-ping-reply"]) > 1000)
-    assert primary("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
-
-
 @pytest.mark.parametrize("persistence", [["appendfsync everysec"], ["appendfsync always"], ["appendonly no", "save 3600 1"]], ids=["everysec", "always", "snapshots"])
 def test_a_member_keeps_its_claim(earlier, group, persistence):
     """The primary is gone when its only replica is upgraded, so only the old state file can justify the promotion."""

@@ -19,7 +19,7 @@ from support.replication import NEWER_PEERS, info
 from support.resp import Error, encode
 from support.search_catalog import CREATE, PAUSE, as_dict, index_info
 from support.server import REDIS, can_listen_on
-from support.slot_migration import Gate, start, start_until, wait_for_state  # noqa: F401
+from support.slot_migration import start, start_until, wait_for_state  # noqa: F401
 from support.wait import let_time_pass, suspend, wait_until
 
 AOF = {"appendonly": "yes"}
@@ -239,7 +239,6 @@ def test_an_old_flush_counts_only_until_its_node_has_keys(new_server):
 
 
 def test_the_flush_of_a_spare_node_does_not_count_for_the_slots_that_it_gets(new_server):
-    """Basalt 0.2.0 keeps the index too."""
     args = {"cluster-allow-replica-migration": "no", "cluster-require-full-coverage": "no"}
     nodes = old, spare = Node(new_server, args), Node(new_server, args)
     run(old.client, "CLUSTER ADDSLOTS 0")
@@ -262,19 +261,6 @@ def test_a_flush_does_not_count_for_the_slots_that_are_imported_later(new_server
     wait_for_agreement(nodes)
     assert other.client.do("FT.ALIASADD alias idx") == "OK"
     assert flushed.client.do(COUNT) == [1]
-
-
-def test_the_answer_of_a_flushed_primary_is_readable_for_version_0_2(new_server):
-    """Basalt 0.2.0 takes a response for statistics unless the byte after its redirects and listed keys is 0."""
-    origin, flushed = create_cluster(new_server, 2)
-    gate, chunks = Gate(flushed, "never sent"), []
-    gate.edit = lambda data: chunks.append(data) or data
-    gate.announce_to(origin)
-    run(flushed.client, CREATE, "FLUSHALL", "HSET doc:{a} t a")
-    assert origin.client.do("FT.SEARCH idx * NOCONTENT SORTBY t") == [1, b"doc:{a}"]
-    answer = next(re.split(rb"\$\d+\r\n", chunk, maxsplit=1)[1] for chunk in chunks if b"doc:{a}" in chunk)
-    redirects_bytes, listed_bytes = struct.unpack_from("<II", answer, 16)
-    assert redirects_bytes == answer[24 + listed_bytes] == 0
 
 
 def test_the_history_of_a_new_node_does_not_drop_the_indexes(new_server):

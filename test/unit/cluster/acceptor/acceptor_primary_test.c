@@ -129,17 +129,16 @@ Test(acceptor_primary, an_election_from_before_a_crash_does_not_count) {
 
 /* ---- the membership ---- */
 
-Test(acceptor_primary, a_change_closes_only_the_link_of_a_replica_that_reads_no_announcements) {
+Test(acceptor_primary, a_change_closes_no_link) {
     struct group g;
     start(&g, 2, 1);
-    g.nodes[2].is_old = true;
     point(&g, 2, 0);
     run(&g, SETTLE_STEPS);
     unsigned old_links = g.nodes[2].link_count;
     point(&g, 3, 0);
     run(&g, SETTLE_STEPS);
     cr_assert(counted(&g, 0) == 3 && record_of(&g, 1).settled == 4 && record_of(&g, 2).settled == 4);
-    cr_assert(g.nodes[1].link_count == 1 && g.nodes[2].link_count > old_links);
+    cr_assert(g.nodes[1].link_count == 1 && g.nodes[2].link_count == old_links);
 }
 
 Test(acceptor_primary, a_replica_without_the_setting_joins_only_while_the_group_needs_it) {

@@ -15,7 +15,6 @@ struct node {
     struct acceptor_state file;
     int upstream;
     bool is_down;
-    bool is_old; /* of version 0.2: it reconnects instead of reading announcements */
     unsigned link_count;
     struct acceptor_ticket ticket;     /* on its primary */
     struct acceptor_follower follower; /* valid while facts.is_link_up */
@@ -47,8 +46,7 @@ static inline void open_link(struct group *g, struct node *n, struct node *peer)
                                              .host = "h",
                                              .port = (int)(n - g->nodes) + 1,
                                              .serial = ++g->serial,
-                                             .acked_offset = -1,
-                                             .reads_announcements = !n->is_old};
+                                             .acked_offset = -1};
     n->ticket = (struct acceptor_ticket){0};
     acceptor_set_address(&peer->w, &(struct acceptor_address){"h", (int)(peer - g->nodes) + 1});
     struct acceptor_answer answer = acceptor_source(&n->w)->port != 0
