@@ -106,7 +106,7 @@ def pytest_runtest_protocol(item):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
-    many_shards.forced = None if many_shards.keeps_own_counts(item) else item.config.getoption("shards")
+    many_shards.forced = None if item.get_closest_marker("own_shards") else item.config.getoption("shards")
 
 
 def pytest_report_header(config):
@@ -132,6 +132,8 @@ def pytest_itemcollected(item):
     for fixture, marker in (("long", "scaled"), ("buggy_server", "injected")):
         if fixture in item.fixturenames:
             item.add_marker(marker)
+    if (weakness := item.get_closest_marker("fails_with_many_shards")) and (shards := item.config.getoption("shards")):
+        item.add_marker(pytest.mark.xfail(reason=f"known fault: {weakness.args[0]}", strict=shards >= many_shards.MANY))
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -68,6 +68,8 @@ def test_shards_do_not_draw_the_same_numbers(new_server):
     assert len({tuple(client("SRANDMEMBER", key, -10)) for key in range(50)}) == 50
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 @pytest.mark.parametrize("policy", ["allkeys-random", "volatile-random"])
 def test_random_eviction_does_not_favour_a_hash_tag(new_server, policy):
     client = new_server(shards=7, args={"maxmemory-policy": policy}).client()

@@ -251,6 +251,7 @@ def test_a_cut_between_generations_reports_writes_without_timestamps(new_server,
     assert "was off are kept" in output
 
 
+@pytest.mark.not_with("flash", reason="waits for shards that never wake, but with a tier each ticks once a second")
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["allkeys-lfu", "allkeys-auto"])
 def test_the_keys_of_sleeping_shards_age_for_eviction(new_server, set_clock, policy):

@@ -146,6 +146,7 @@ def test_power_cuts_with_a_busy_flash_tier_lose_nothing(disk, new_disk_server, l
     crash_repeatedly(server, rng, int(os.environ.get("BASALT_CUTS", long)), cut, ("always",))
 
 
+@pytest.mark.not_with("compress", reason="needs values that stay large, in RAM or in the keys file")
 def test_a_flash_tier_keeps_the_only_copy_on_a_full_file_system(disk, new_disk_server):
     """Hashes share their field names in RAM but not in the keys file, so the check before the second shutdown asks for too little."""
     server = new_disk_server("no", shards=2, appendonly="no", maxmemory="4mb", **{"flash-dir": ".", "flash-size": "32mb"})

@@ -82,6 +82,7 @@ def send_behind_a_stalled_owner(server, coordinator, later, is_one_read, witness
     server.kill()
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize(("coordinator", "later", "is_one_read"), [
     (0, "one key", True), (0, "one key", False), (2, "one key", False), (0, "split", False), (0, "lent keys", True),
     (0, "borrowed keys", True)])
@@ -92,6 +93,7 @@ def test_a_crash_keeps_a_prefix_of_a_pipeline(new_server, coordinator, later, is
     assert keys_in(server.start().client()) == as_bytes(EARLY)
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("is_one_read", [True, False])
 def test_a_promotion_keeps_a_prefix_of_a_pipeline(new_server, is_one_read):
     primary = new_server(shards=SHARDS, args=REPLICATION | stall.ARGS)
@@ -102,6 +104,7 @@ def test_a_promotion_keeps_a_prefix_of_a_pipeline(new_server, is_one_read):
 
 # ---- a client that waits for each reply ----
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("policy", ["everysec", "always"])
 def test_a_copy_has_a_prefix_with_all_that_preceded_it(new_server, tmp_path, policy):
     """The job's segment is copied before the job, and the queue's afterwards. No marker follows the earlier writes."""
@@ -124,6 +127,7 @@ def test_a_copy_has_a_prefix_with_all_that_preceded_it(new_server, tmp_path, pol
         restored.kill()
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("is_listed_early", [True, False])
 def test_a_copy_during_which_a_rewrite_begins_has_a_prefix(new_server, tmp_path, is_listed_early):
     """The job's segment is copied before the job and the rewrite, and all other files afterwards."""
@@ -148,6 +152,7 @@ def test_a_copy_during_which_a_rewrite_begins_has_a_prefix(new_server, tmp_path,
     assert keys_in(restored.start().client()) == as_bytes(JOB, *keys_of(0, SHARDS, 60))
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("event", ["promotion", "crash"])
 def test_a_replica_whose_stream_is_behind_keeps_a_prefix(new_server, event):
     primary = new_server(shards=SHARDS, args=REPLICATION)
@@ -176,6 +181,7 @@ def restart_as_primary(replica):
     return replica.start(args={"replicaof": ["no", "one"]}).client()
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_replica_whose_primary_falls_silent_keeps_all_across_a_crash(new_server):
     """No descriptor says that the streams are whole, so the replica's AOF must note what has arrived."""
     primary = new_server(shards=SHARDS, args=REPLICATION)

@@ -17,6 +17,9 @@ from support.replication import DEBUG, RawReplica, info
 from support.resp import Error, encode
 from support.wait import wait_until
 
+pytestmark = [pytest.mark.not_with("flash", reason="expects overwritten values to fill a snapshot's buffer, which keeps only stubs"),
+              pytest.mark.not_with("compress", reason="measures the memory of values")]
+
 MB = 1 << 20
 BYTES = 100_000
 SHARDS = pytest.mark.parametrize("shards", [1, 4, 16])

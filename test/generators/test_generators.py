@@ -106,6 +106,7 @@ def test_memory_amplification(lab, knowledge, tiered):
     assert_nothing_is_found(Amplification(lab, knowledge, patience=1, full_server_tries=1), range(tiered(30, 60)))
 
 
+@pytest.mark.not_with("flash", reason="compares a database's memory, which includes flash, with the heap")
 def test_recount(lab, knowledge, tiered):
     check = Recount(lab, knowledge, limit_mib=0.25, length=10)
     assert_nothing_is_found(check, range(tiered(15, 100)))
@@ -164,6 +165,8 @@ def test_non_interference_notices_a_command_that_is_not_excepted(lab, knowledge)
     assert finding.kind.startswith("the reply to dbsize") and len(finding.steps) <= 5, str(finding)
 
 
+@pytest.mark.not_with("flash", reason="compares a database's memory, which includes flash, with the heap")
+@pytest.mark.not_with("compress", reason="needs values that stay large, in RAM or in the keys file")
 def test_recount_notices_bytes_that_are_not_counted(lab, knowledge, monkeypatch):
     real = recount.dbstats
     monkeypatch.setattr(recount, "dbstats", lambda client: {db: {"used_memory": stats["used_memory"] * 97 // 100} for db, stats in real(client).items()})

@@ -344,6 +344,7 @@ def test_flushall_leaves_clients_blocked(server, client):
     assert other.reply() == [KEYS[1].encode(), b"v"]
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_maxmemory_is_rechecked_when_a_move_unblocks(server, client):
     for target in KEYS[1:4]:
         other = start_blocked(server, "BLMOVE", KEYS[0], target, "LEFT", "RIGHT", "0")

@@ -160,6 +160,8 @@ def test_expired_keys_are_invalidated(server):
     assert (client.pushes or [client.read()])[0] == Push([b"invalidate", [b"expiring"]])
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 def test_eviction_invalidations_precede_the_reply(server):
     client = server.client(3)
     keys = [b"volatile:%d" % i for i in range(8)]

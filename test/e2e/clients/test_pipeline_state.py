@@ -44,6 +44,7 @@ def test_prefetched_keys_are_deleted(server):
     assert replies == [11, 12, "OK", 1, 2, "OK", 13, 14, "OK", 1, 2, 1, 1, 2]
 
 
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 def test_maxmemory_is_reached_in_the_middle_of_a_batch(new_server):
     client = new_server(shards=1).client()
     client("CONFIG", "SET", "maxmemory", "20mb")
@@ -52,6 +53,8 @@ def test_maxmemory_is_reached_in_the_middle_of_a_batch(new_server):
     assert all(str(reply).startswith("OOM") for reply in replies[6:])
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 @pytest.mark.parametrize("write", ("RPUSH {} 1", "MSET {} 1 other 1", "EVAL {script} 1 {}", "MULTI, GET {}, SET {} 1, EXEC"))
 def test_a_write_gets_the_memory_that_its_pipeline_has_freed(new_server, write):
     """As in Redis 8.8.0, which checks maxmemory for each command after the previous one has run (server.c, processCommand)."""

@@ -62,6 +62,8 @@ def longest_run(lists):
     return max(len(list(run)) for _, run in itertools.groupby(number for _, number in order))
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.not_with("flash", reason="counts the slow commands in a client's turn, but one with a cold value runs after the turn")
 @pytest.mark.axes("transport")
 @pytest.mark.parametrize("transport", TRANSPORTS)
 @pytest.mark.parametrize("kind", ["command", "script"])
@@ -77,6 +79,7 @@ def test_a_get_does_not_wait_for_a_stream_on_its_shard(new_server, transport, ki
     assert [streamer.reply() for _ in range(2 * PAIRS)][1::2] == list(range(1, PAIRS + 1))
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("backend", ["io_uring", "epoll"])
 def test_a_get_does_not_wait_for_a_stream_of_cheap_commands(new_server, backend):
     server = new_server(args=ARGS | {"client-turn-us": 1}, backend=backend)
@@ -89,6 +92,7 @@ def test_a_get_does_not_wait_for_a_stream_of_cheap_commands(new_server, backend)
     assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
 
 
+@pytest.mark.not_with("flash", reason="counts the slow commands in a client's turn, but one with a cold value runs after the turn")
 @pytest.mark.axes("owner")
 @pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
 @pytest.mark.parametrize("kind", ["command", "script"])

@@ -76,6 +76,7 @@ def wait_for_increments(node):
     wait_until(lambda: all(now > then for now, then in zip(counters(), before)))
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @needs_node
 def test_libraries_on_shard_ports(new_server):
     server, ports = start_with_shard_ports(new_server)

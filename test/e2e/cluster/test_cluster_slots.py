@@ -142,6 +142,7 @@ def test_a_failover_ends_the_subscriptions_to_shard_channels(new_server, program
     assert [node("SPUBLISH", "b", "m") for node in nodes] == [0, 0]
 
 
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 def test_keys_and_statistics_of_a_slot(new_server, program):
     (node,) = create_cluster(new_server, [program], args={"cluster-slot-stats-enabled": "yes"})
 
@@ -198,6 +199,7 @@ def test_no_write_is_acknowledged_in_a_slot_that_was_given_away(new_server):
     assert int(node("GET", "b")) == sum(not isinstance(reply, Error) for reply in replies)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_an_aof_is_replayed_with_the_placement_that_wrote_it(new_server):
     """With a wrong placement, a segment would increment keys that are on another shard."""
     node = Node(new_server, shards=3, args={"appendonly": "yes"})

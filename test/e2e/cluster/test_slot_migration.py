@@ -220,6 +220,8 @@ def test_imported_keys_neither_expire_nor_are_evicted(new_server, start_until):
     wait_until(lambda: "maxmemory" in status(dest)["last_error"] and stored_keys(dest) == 0)
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-lru"])
 def test_a_full_cache_makes_room_for_an_import_unless_it_cannot_fit(new_server, policy):
     source, dest = create_cluster(new_server, 2, args={"maxmemory-policy": policy, "repl-timeout": 3600})
@@ -567,6 +569,8 @@ def test_a_replica_of_the_source_searches_the_slots_that_return(new_server):
     wait_for_replacement(replica)
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 def test_the_writes_that_ran_before_a_limit_was_reached_are_migrated(new_server, start_until):
     source, dest = create_cluster(new_server, 2)
     gate = start_until(source, dest, "SNAPSHOT-EOF")
@@ -585,6 +589,7 @@ def test_libraries_are_migrated_beyond_the_limits_of_the_destination(new_server)
     assert dest("FUNCTION", "LIST", "WITHCODE") == source("FUNCTION", "LIST", "WITHCODE")
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("last_slot", [8000, 16383])
 def test_slots_that_move_during_a_deletion_keep_no_key_without_the_index(new_server, last_slot):
     source, dest = with_empty_node(new_server, shards=3)

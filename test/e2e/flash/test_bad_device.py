@@ -138,6 +138,7 @@ def test_a_query_fails_if_it_needs_an_unreadable_document(start, policy):
     wait_until(lambda: client.do("FT.SEARCH index * RETURN 1 f") == [1, NEAR.encode(), [b"f", value(NEAR)]])
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 @pytest.mark.parametrize("harm", ["zeroed", "swapped", "truncated"])
 def test_a_ruined_file_fails_the_server_until_it_is_readable_again(start, harm):
     server, client = start()
@@ -283,6 +284,7 @@ def test_an_unreadable_value_fails_the_replay_of_the_aof(start, monkeypatch):
 # ---- failed writes and stalls
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 @pytest.mark.axes("action")
 @pytest.mark.parametrize("action", ["enospc", "erofs", "eio", "hang"])
 def test_failed_writes_lose_nothing(start, action):
@@ -403,6 +405,7 @@ def test_an_undeclared_cold_key_does_not_stall_its_shard(start, shards, command)
     assert info(client, "flash_blocking_reads") == "0"
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_hung_blocking_read_shows_in_health_and_allows_a_shutdown(start):
     servers = []
     for action in (["delay=1500", 1], ["hang"], ["hang"]):

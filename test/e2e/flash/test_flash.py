@@ -60,6 +60,7 @@ def wait_for_device(client, keys):
     wait_until(is_written)
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 @pytest.mark.parametrize("backend", ["io_uring", "epoll"])
 def test_overwrites_of_several_times_the_file_lose_nothing(start, backend):
     client = start(SMALL | {"flash-size": "20mb"}, backend=backend).client()
@@ -74,6 +75,7 @@ def test_overwrites_of_several_times_the_file_lose_nothing(start, backend):
     wait_for_info(client, "flash", "flash_live_bytes", 0)
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_one_hash_tag_fills_the_file_and_then_gets_oom(start):
     client = start(SMALL, shards=3).client()
     write(client, range(KEYS))
@@ -91,6 +93,7 @@ def test_one_hash_tag_fills_the_file_and_then_gets_oom(start):
     assert stat(client, "evicted_keys") == 0
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_a_full_cache_keeps_the_keys_that_are_used(start):
     client = start(SMALL | {"flash-size": "16mb", "maxmemory-policy": "allkeys-lfu", "lfu-log-factor": 0}).client()
     used = [f"used{i}" for i in range(1000)]  # more than fits into RAM
@@ -157,6 +160,7 @@ def test_a_cold_read_holds_up_no_other_key(start):
     assert [reader.reply() for _ in range(4)] == [value_of("{a}1"), "OK", [b"new", value_of("{a}2")], "OK"]
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 def test_a_command_cannot_pull_the_whole_file_into_ram(start):
     """The server has one shard. With more, the writes that set up the test can get OOM on a busy machine if the device lags
     (docs/guides/COMPATIBILITY.md)."""

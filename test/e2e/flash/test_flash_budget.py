@@ -95,6 +95,7 @@ WIDE_READS = {
 }
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 @pytest.mark.axes("form", "policy")
 @pytest.mark.slow
 @pytest.mark.parametrize("form, policy", zip(WIDE_READS, itertools.cycle(["allkeys-lru", "noeviction"])))
@@ -111,6 +112,7 @@ def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_oth
     assert_no_harm(client, may_block=form == "contended")  # a script that loses too often stops all shards
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 @pytest.mark.slow
 def test_a_queue_of_scripts_may_want_to_change_more_values_than_fit_into_ram(start):
     server, rng = start(16, "allkeys-lru"), random.Random(1)

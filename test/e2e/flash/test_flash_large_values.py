@@ -102,6 +102,7 @@ def test_only_the_changed_pieces_are_written_again(start):
     assert client("GET", "large") == large(0)[:MB] + b"changed" + large(0)[MB + 7:]
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_collections_move_the_pieces_of_a_value(start):
     client, rng = start("noeviction", size="32mb", shards=1).client(), random.Random(1)
     writes = [(f"k{rng.randrange(950)}", NOISE[i:i + rng.choice([20_000, 20_000, 50_000])]) for i in range(4000)]
@@ -159,6 +160,7 @@ def test_replaying_changes_to_a_value_that_exceeds_the_ram_does_not_move_it_for_
     assert stat(client, "flash_hits") < 15 and client("LLEN", "queue") == 400
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 @pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
 def test_a_value_that_the_file_cannot_hold_wears_nothing(start, policy):
@@ -195,6 +197,7 @@ def test_large_values_survive_a_restart_with_other_shards(start, request, restar
     wait_until(lambda: stat(client, "flash_live_bytes") == 0)
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 def test_a_load_keeps_only_a_few_large_values_in_ram(start):
     server = start("noeviction", shards=1)
     run(server.client(), [*(("SET", f"large{i}", large(i)) for i in range(18)), ("SAVE",)], depth=1)
@@ -234,6 +237,7 @@ def test_the_shards_of_a_replica_do_not_all_read_a_large_value_at_once(start, ne
         assert replica.client()("GETRANGE", keys[-1], 0, 0) == b"x"
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_a_full_server_does_not_grow_while_its_only_evictable_key_is_locked(start):
     """The move of that key's value has the lock, and waits for room in the file."""
     client = start("volatile-lru", size="16mb", shards=1).client()

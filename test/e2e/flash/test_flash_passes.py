@@ -91,6 +91,7 @@ def test_a_start_writes_the_base_of_an_aof_in_file_order(start):
     assert server.start().client()("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_a_new_index_reads_in_file_order(start):
     client = start().client()
     load(client)
@@ -139,6 +140,7 @@ def test_an_aggregation_does_not_pull_the_documents_into_ram(start):
     assert stat(client, "flash_promotions") < stat(client, "flash_hits") / 4 and stat(client, "flash_blocking_reads") == 0
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_a_search_reads_few_documents_besides_those_that_it_returns(indexed):
     reply = indexed.do("FT.SEARCH i * SORTBY n ASC RETURN 1 body LIMIT 0 5")
     assert reply == [DOCUMENTS, *(x for i in range(5) for x in (b"d:%d" % i, [b"body", body(i).encode()]))]

@@ -160,6 +160,7 @@ def test_a_replica_does_not_evict_the_keys_that_it_serves_during_a_full_sync(new
     assert stat(client, "sync_full") == 2 and replica("DBSIZE") == 4000 and stat(replica, "evicted_keys") == 0
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_sleeping_shard_moves_its_values_for_others_right_after_a_pause(new_server):
     """The streams of shard 0 cannot move. How far the moves of shard 1 lag behind depends on the disk, but they begin before its next tick."""
     server = new_server(tier={"flash-size": "64mb"}, args={"maxmemory": "32mb", "hz": 1}, shards=2)

@@ -27,6 +27,7 @@ def test_info_has_one_line_without_a_tier(client):
     assert bytes(client("INFO", "flash")) == b"# Flash\r\nflash_status:off\r\n"
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 def test_info_metrics_and_status_follow_the_load(new_server):
     server = start_with_metrics(new_server, FLASH, shards=2)
     client = server.client()
@@ -50,6 +51,7 @@ def test_info_metrics_and_status_follow_the_load(new_server):
     wait_for_info(client, "flash", "flash_status", "full")
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 def test_the_doctor_says_when_the_file_cannot_fill(new_server):
     client = new_server(args=FLASH | {"maxmemory": "10mb"}).client()
     client.pipeline(*[("SETRANGE", key, 7000, "x") for key in range(1500)])
@@ -69,6 +71,7 @@ def test_warnings(new_server, tmp_path):
     wait_until(lambda: "to a snapshot every 300 seconds" in server.log())
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_the_start_and_the_check_refuse_with_a_remedy(new_server, tmp_path):
     with tempfile.TemporaryDirectory(dir="/dev/shm") as tmpfs:
         for args, remedy in ((FLASH | {"flash-dir": tmpfs}, "put flash-dir on ext4 or XFS"), (FLASH | {"flash-dir": "missing"}, "create or mount it"),
@@ -80,6 +83,7 @@ def test_the_start_and_the_check_refuse_with_a_remedy(new_server, tmp_path):
     assert new_server(shards=2, args=FLASH).client()("PING") == "PONG"
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_the_file_survives_a_second_server_and_a_change_of_dir(new_server, tmp_path):
     server = new_server(args=FLASH | {"flash-spill-all": "yes", "enable-protected-configs": "yes"})
     client, value = server.client(), os.urandom(500)

@@ -106,6 +106,7 @@ def test_a_key_that_is_named_only_afterwards_is_counted(start):
     assert stat(client, "stalling_reads") == stat(client, "stalls") == 1
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_debug_digest_is_counted(start):
     client = start()
     client("DEBUG", "DIGEST")
@@ -138,6 +139,7 @@ def test_a_failed_read_of_a_batch_is_repeated_or_reported(start):
     assert isinstance(reply, Error) and reply.code == "IOERR" and client("EXISTS", "sorted") == 0
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_a_query_in_a_transaction_reads_in_batches(start):
     client = start(index=INDEX)
     [reply] = stopping(client, f"FT.SEARCH i * RETURN 1 body LIMIT 0 {COUNT}")
@@ -175,6 +177,7 @@ def test_a_deletion_waits_for_more_documents_than_it_can_read_ahead(start):
     assert stat(client, "stalling_reads") == stat(client, "blocking_reads") == 0
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("user", ["script", "woken move"])
 def test_making_room_for_a_running_request_does_not_spill_its_value(flash_dir, new_server, user):
     server = new_server(args=flash_dir() | {"flash-size": "64mb", "maxmemory": "32mb", "hz": 100}, shards=1)

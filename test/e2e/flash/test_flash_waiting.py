@@ -148,6 +148,7 @@ def test_no_client_gets_between_the_commands_of_a_pipeline_that_waits_for_the_de
     assert [client.reply() for _ in range(3)] == [2, [b"1", b"vw"], 2]
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 def test_a_pipeline_behind_a_cold_read_runs_in_slices(new_server):
     server = new_server(program=failpoint_program(), shards=1, tier={"flash-size": "64mb"},
                         args={"enable-debug-command": "yes", "client-turn-us": 1})

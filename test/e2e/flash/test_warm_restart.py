@@ -144,6 +144,7 @@ def test_a_keys_file_counts_only_for_the_next_start(new_server):
     assert start(server, is_warm=False)("DBSIZE") == 0
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_failed_starts_keep_the_only_copy(new_server):
     server, client = filled(new_server, {"flash-size": "70mb"})
     client("SWAPDB", 0, 5)
@@ -159,6 +160,7 @@ def test_failed_starts_keep_the_only_copy(new_server):
     assert has(client)
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
 def test_an_interrupted_load_that_has_spilled_is_repeated(new_server, stop):
     server, client = filled(new_server)
@@ -175,6 +177,7 @@ def test_an_interrupted_load_that_has_spilled_is_repeated(new_server, stop):
     assert has(client) and has(client, keys=hot)
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_the_final_snapshot_is_still_written(new_server):
     server, client = filled(new_server, {"save": "3600 1"})
     assert info(restart(server), "rdb_changes_since_last_save") == "0"
@@ -312,6 +315,7 @@ def test_nothing_is_served_unless_the_token_is_cleared(new_server, monkeypatch):
     assert has(start(server, is_warm=False))
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_more_shards_collect_a_file_with_few_free_regions(new_server):
     """Each region then has records of all shards, which outnumber the free regions. The records name a swapped database."""
     server = new_server(shards=1, args=ARGS | {"flash-size": "6mb"})
@@ -383,6 +387,7 @@ def with_old_snapshot(new_server):
     return server, client
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_a_save_under_another_name_is_no_restore(new_server):
     server, client = with_old_snapshot(new_server)
     assert client.pipeline("CONFIG SET dbfilename other.rdb", "SAVE", "CONFIG SET dbfilename dump.rdb") == ["OK"] * 3
@@ -460,6 +465,7 @@ def test_no_handover_to_a_replica_that_would_restart_without_the_data(new_server
     assert "without a handover" in primary.server.log() and not replica.is_primary()
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("point, failures", [("flash_fsync", 2), ("direct_write", 5)])
 def test_a_failed_save_of_the_only_copy_is_repeated(new_server, point, failures):
     """The last records are still in a write buffer, so the check before the shutdown finds no fault."""

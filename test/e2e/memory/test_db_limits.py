@@ -189,6 +189,7 @@ def test_a_full_database_serves_reads_that_need_memory(new_server):
     assert queue("LCS", "a", "b", "LEN") == 300
 
 
+@pytest.mark.fails_with_many_shards("the fixed memory of the shards exceeds the test's bound")
 def test_move_and_copy_are_checked_against_the_destination(new_server):
     _, other, cache, queue = start(new_server)
     fill_queue(queue)
@@ -261,6 +262,7 @@ def test_eviction_stops_when_the_names_of_evicted_hashes_have_made_room(new_serv
     assert wait_until_within(plain, CACHE)["keys"] > 80
 
 
+@pytest.mark.own_shards("fills the pool of field names of one shard")
 def test_the_names_of_a_neighbour_do_not_stop_a_database_from_sharing_its_own(new_server):
     _, plain, cache, queue = start(new_server, 1)
     add_hashes_with_own_name_lists(cache, 400)
@@ -332,6 +334,7 @@ def test_a_new_limit_reserves_no_more_while_the_shards_learn_of_it(new_server):
         assert {writer.reply() for writer in writers for _ in range(100)} == {cache.reply()} == {"OK"}
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_deletion_makes_room_at_once_in_a_full_database_without_a_limit(new_server):
     """Each deletion frees less than a shard's slack of 512 KiB, but more than the server allocates meanwhile for its own use.
     The reply of a pop would take as much memory as the pop frees, until it has been sent."""

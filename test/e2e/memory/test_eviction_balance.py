@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from support.wait import wait_until
 
 
@@ -11,6 +13,7 @@ def assert_even(client):
     assert min(keys) > sum(keys) / 4 * 0.6, keys
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_the_shard_of_a_busy_client_keeps_its_share(new_server):
     client = new_server(shards=4, args={"maxmemory": "32mb", "maxmemory-policy": "allkeys-lru"}).client()
     for i in range(4000):
@@ -18,6 +21,7 @@ def test_the_shard_of_a_busy_client_keeps_its_share(new_server):
     assert_even(client)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_much_lower_limit_is_reached_without_traffic(new_server):
     client = new_server(shards=4, args={"enable-debug-command": "yes", "maxmemory-policy": "allkeys-random"}).client()
     client("DEBUG", "POPULATE", 300000, "key", 100)

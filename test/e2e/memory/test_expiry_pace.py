@@ -33,6 +33,7 @@ def stat(client, field):
     return int(info_dict(client("INFO", "stats"))[field])
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("shards", [1, 4])
 def test_expiry_takes_small_steps_while_a_subscriber_lags(new_server, shards):
     """Counts the keys per cycle, which does not depend on how fast the test reads."""

@@ -118,6 +118,7 @@ def test_more_conventions_than_fit_give_the_same_groups_on_one_hash_tag(new_serv
         assert len(client("KEYS", pattern)) >= keys, pattern
 
 
+@pytest.mark.not_with("flash", reason="measures the memory of values")
 def test_a_few_large_keys_are_found_among_many(new_server):
     client = new_server(shards=4, args=DEBUG).client()
     assert client("DEBUG", "POPULATE", 100000) == "OK"
@@ -164,6 +165,7 @@ def test_a_huge_key_among_identifiers_has_a_row_only_if_it_has_a_name(new_server
     assert column(report(client)) == {"sess:*": 1012, "celery-task-meta-*": 1001, "sess:index": 1, "queue:default": 1, "log*": 1}
 
 
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 def test_the_figures_of_a_row(client):
     assert report(client)["groups"] == [] and report(client)["total"]["keys"] == 0
     client.pipeline(("SET", "a:1", "x" * 3000), ("SET", "a:2", "x" * 1000, "EX", 1000))
@@ -263,6 +265,7 @@ def test_hidden_keys_decide_nothing(new_server):
     assert column(report(user, "PREFIX", "secret:")) == {"secret:*": 0, None: 6000}
 
 
+@pytest.mark.not_with("flash", reason="measures the memory of values")
 def test_only_a_user_without_hidden_keys_gets_compressed_sizes(new_server):
     server, admin = start_compressed(new_server)
     user = log_in(server, "~k:*")
@@ -357,6 +360,7 @@ def test_a_report_in_a_transaction_can_be_killed(new_server):
     assert "killed" in reply and progress(admin) == (0, 0)
 
 
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 def test_many_reports_share_the_memory_of_queries_and_evict_nothing(new_server):
     server = new_server(shards=4, args=DEBUG | stall.ARGS | {"maxmemory-policy": "allkeys-lru"})
     admin, clients = server.client(), [server.client() for _ in range(24)]

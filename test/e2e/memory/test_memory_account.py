@@ -290,6 +290,7 @@ def test_a_document_that_does_not_fit_into_its_indexes_is_left_out(new_server, p
     assert len(indexes_with_documents(client, indexes)) == indexes
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
     client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
     run(client, [*[f"FT.CREATE i{i} PREFIX 1 app: SCHEMA f TAG" for i in range(300)], "DEBUG POPULATE 8000 k 1000"])
@@ -301,6 +302,7 @@ def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
     assert len(indexes_with_documents(client, 300)) == 300
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 @pytest.mark.parametrize("fields", [("unindexed", bytes(MB // 4), "f", " ".join(f"w{i}" for i in range(1000))), ("f", ("a" * 63 + " ") * 4000)],
                          ids=["unindexed field", "copies of the text"])
 def test_many_indexes_do_not_multiply_the_size_of_a_large_document(new_server, fields):
@@ -325,6 +327,7 @@ def test_indexes_that_need_little_leave_the_allowance_of_a_document_to_the_other
     assert client("FT.SEARCH", "i150", "word7", "NOCONTENT") == [1, b"app:1"]
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 @pytest.mark.parametrize("in_transaction", [False, True])
 def test_a_definition_that_does_not_fit_is_refused_on_all_shards(new_server, in_transaction):
     client = new_server(shards=4).client()
@@ -342,6 +345,7 @@ def test_a_definition_that_does_not_fit_is_refused_on_all_shards(new_server, in_
     assert client("FT.SEARCH", "i", "@a2:{x}") == [0]
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_indexes_are_defragmented(new_server, seed):
     client, rng = new_server(shards=1).client(), random.Random(seed)
     if info_dict(client("INFO", "memory"))["mem_allocator"] == "libc":
@@ -435,6 +439,7 @@ def test_an_unread_reply_is_counted_once(new_server):
     assert info(client, "used_memory") < before + info(client, "mem_clients_normal") + 8 * MB
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_the_documents_of_a_backlog_do_not_each_get_an_overdraft(new_server):
     client = new_server(shards=1, args={"maxmemory": "8mb"}).client()
     writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" for i in range(16))) for d in range(150)]
@@ -443,6 +448,7 @@ def test_the_documents_of_a_backlog_do_not_each_get_an_overdraft(new_server):
     assert info(client, "used_memory") < 11 * MB
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 @pytest.mark.parametrize("has_query", [False, True])
 def test_indexing_waits_for_eviction(new_server, has_query):
     server = new_server(shards=1, args={"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"})
@@ -455,6 +461,7 @@ def test_indexing_waits_for_eviction(new_server, has_query):
     assert info(client, "used_memory_peak") < 10 * MB
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_a_replica_leaves_out_the_document_that_its_primary_has_left_out(new_server):
     primary, replica = [new_server(shards=2, args={"maxmemory": "8mb", "repl-diskless-sync-delay": 0}) for _ in range(2)]
     writer, reader = primary.client(), replica.client()

@@ -50,6 +50,7 @@ def test_values_of_every_size_stay_within_the_documented_memory(start):
     assert re.search(rb"far more than maxmemory.*Set shards to 4,", clients[0]("MEMORY", "DOCTOR"), re.S)
 
 
+@pytest.mark.fails_with_many_shards("the fixed memory of the shards exceeds the test's bound")
 def test_shifting_sizes_are_defragmented_with_the_configuration_of_redis(start):
     client = start(4, 24, "allkeys-random", activedefrag="no").client()
     write_log_normal([client], 24, 1000, 0.1)
@@ -152,6 +153,7 @@ def test_a_shard_reuses_the_large_blocks_that_another_has_received(start):
     assert sum(later) < first / 2
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_the_default_shard_count_respects_maxmemory(new_server):
     assert re.search("The number of shards is 1: one for each (16 MiB of maxmemory|usable CPU)",
                      new_server(shards=0, args={"maxmemory": "31mb"}).log())
@@ -171,6 +173,7 @@ def test_small_databases_with_limits_take_little_and_all_of_it_counts(start, at_
     assert used_bytes(client) - before[0] < count * 64 * 1600
 
 
+@pytest.mark.fails_with_many_shards("the fixed memory of the shards exceeds the test's bound")
 @pytest.mark.parametrize("megabytes", [0, 1024])
 def test_the_limit_of_a_database_starts_defragmentation(start, megabytes):
     client = start(4, megabytes, **{"db-maxmemory": [0, "24mb", "allkeys-random"]}).client()

@@ -101,6 +101,7 @@ def test_deleted_data_returns_to_the_operating_system(start):
     node.wait_for_rss(0)
 
 
+@pytest.mark.fails_with_many_shards("the fixed memory of the shards exceeds the test's bound")
 @pytest.mark.parametrize("kind", ["EVAL", "FCALL"])
 def test_script_garbage_returns_to_the_operating_system(start, kind):
     """Redis has one interpreter. Here each shard would keep the arguments, replies and garbage of its last script."""

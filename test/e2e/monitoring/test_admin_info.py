@@ -255,6 +255,7 @@ def test_database_stats_follow_swapdb(new_server):
     assert client("SET", "k", "v").startswith("OOM")
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_global_stops_are_counted_by_cause(new_server):
     client = new_server(shards=4).client()
     client("RPUSH", "list", *range(5000))

@@ -31,6 +31,7 @@ def values(samples, prefix):
     return [value for series, value in samples.items() if series.startswith(prefix)]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.smoke
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_the_series_agree_with_the_commands_sent(new_server, backend):

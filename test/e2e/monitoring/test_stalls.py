@@ -79,6 +79,7 @@ INCIDENTS = {  # by stall_reason: the incident, health_status, and a part of the
 }
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 def test_a_stall_is_named_until_it_ends_but_a_pause_or_a_slow_disk_is_not(new_server):
     """The incidents overlap, because each takes seconds to show. Those that must not show begin first."""
     paused, pauser = start(new_server)
@@ -104,6 +105,7 @@ def test_a_stall_is_named_until_it_ends_but_a_pause_or_a_slow_disk_is_not(new_se
     next(slow_disk, None)
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 @pytest.mark.slow
 def test_a_load_that_waits_for_a_dictionary_is_not_stalled(new_server):
     """The training only needs CPU time. It waits for as long as two loads on a hung flash device take to stall."""

@@ -305,6 +305,7 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
 # ---- the data
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.slow
 def test_each_incident_is_named_until_it_ends(new_server):
     """The incidents overlap, because each takes a second or two to show. A stuck script keeps a CPU busy, so it is caused
@@ -323,6 +324,7 @@ def test_each_incident_is_named_until_it_ends(new_server):
         wait_until(lambda: not remedy or problems(server) == [])
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.axes("shard_count")
 @pytest.mark.slow
 @pytest.mark.parametrize("shard_count", [1, 4, 16])
@@ -380,6 +382,7 @@ def test_invented_error_codes_do_not_crowd_out_the_servers_own(new_server, shard
     assert [total(server, lambda sample: sample["codes"].get(code, 0)) for code in ("WRONGTYPE", "other")] == [1, 300]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.slow
 def test_a_late_report_makes_no_spike(new_server):
     """Rates are over the time between the shard's answers, not between the questions, so it is never more than fully busy."""
@@ -401,6 +404,7 @@ def full_with_replica(new_server):
     return primary, replica
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.slow
 def test_replication_links_count_for_the_limit_of_connections(new_server):
     primary, _ = full_with_replica(new_server)

@@ -158,6 +158,7 @@ def test_an_unsupported_command_in_a_segment_stops_the_start(stopped):
         assert_refused(stopped, path, line, ("--check-aof",))
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_acked_trimming_by_an_earlier_build_continues_in_later_nodes(new_server):
     server = new_server(args={**AOF, "stream-node-max-entries": 3})
     placeholder = "RPUSH x MAXLEN = 3 ACKED"

@@ -25,6 +25,7 @@ def files(server):
     return sorted(path.name for path in (server.data_dir / "appendonlydir").iterdir())
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_rewritten_aof_restores_the_same_data(new_server, seed):
     server = new_server(shards=3, args={"appendonly": "yes", "enable-debug-command": "yes"})
     client = server.client()

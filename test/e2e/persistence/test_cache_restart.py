@@ -35,6 +35,8 @@ def warm_cache(new_server, shards):
     return server, client
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 @pytest.mark.parametrize("way", ["snapshot", "rewrite", "full sync"])
 @pytest.mark.parametrize("shards", [1, 4])
 def test_allkeys_auto_keeps_its_hot_keys(new_server, shards, way):

@@ -120,6 +120,7 @@ def test_shutdown_during_loading_loses_nothing(stopped):
     check_data(server.client())
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_an_unreadable_aof_fails_startup(new_server):
     server = new_server(shards=2, args={"appendonly": "yes"})
     fill(server, batch_count=5)
@@ -151,6 +152,7 @@ def watch_progress(client):
     return seen
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("shard_count, source", [(1, "aof"), (4, "aof"), (16, "aof"), (4, "rdb"), (4, "primary")])
 def test_progress_is_steady(new_server, shard_count, source):
     """As in Redis 8.8, INFO is answered throughout a load, and the percentage rises. In the AOF, a few kilobytes of slow commands

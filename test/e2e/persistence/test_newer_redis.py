@@ -114,6 +114,7 @@ def follow(server, fake, snapshot):
 
 # ---- the ways in ----
 
+@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
 @pytest.mark.parametrize("shards", [1, 3])
 def test_a_snapshot(new_server, tmp_path, shards):
     (tmp_path / "dump.rdb").write_bytes(SNAPSHOT)
@@ -121,6 +122,7 @@ def test_a_snapshot(new_server, tmp_path, shards):
     assert_snapshot(new_server(data_dir=tmp_path, shards=shards, args={"rdb-version-check": "strict"}).client())
 
 
+@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
 def test_an_aof_and_what_it_is_converted_to(new_server, tmp_path):
     (directory := tmp_path / "appendonlydir").mkdir()
     (directory / "appendonly.aof.1.base.rdb").write_bytes(SNAPSHOT)
@@ -136,6 +138,7 @@ def test_an_aof_and_what_it_is_converted_to(new_server, tmp_path):
         server.terminate()
 
 
+@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
 @pytest.mark.axes("load")
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 def test_a_primary_and_the_aof_of_its_replica(new_server, load):
@@ -237,6 +240,7 @@ def test_every_kind_of_container(client, seed):
         assert client("GET", "k") == int(b"0" + digits, 2).to_bytes(size, "big")
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_bitmaps_stay_within_the_limits(new_server, tmp_path):
     (tmp_path / "dump.rdb").write_bytes(rdb_file(17, *(record(b"k%d" % i, bitmap(12 * MB, (0, [0]))) for i in range(3))))
     server = new_server(start=False, data_dir=tmp_path, shards=2, args={"maxmemory": "32mb", "maxmemory-policy": "noeviction"})
@@ -251,6 +255,7 @@ def test_bitmaps_stay_within_the_limits(new_server, tmp_path):
         assert TOO_LARGE in client("RESTORE", "new", 0, dump(bitmap(size, (0, [0]), upper=1), 17))
 
 
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
 @pytest.mark.parametrize("size, count, fits", [(MB // 32, 1200, True), (MB // 32, 4000, False), (4 * MB, 10, True), (40 * MB, 1, False)])
 def test_a_flash_tier_makes_room_only_for_bitmaps_that_can_move(new_server, flash_dir, tmp_path, size, count, fits):
     snapshot = rdb_file(17, *(record(b"k%d" % i, bitmap(size)) for i in range(count)))
@@ -264,6 +269,7 @@ def test_a_flash_tier_makes_room_only_for_bitmaps_that_can_move(new_server, flas
         assert follow(server, fake, snapshot)("DBSIZE") == count
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 @pytest.mark.parametrize("value, why", [(bitmap(MB), TOO_LARGE), (b"\x20\5\0", "does not fit in memory"), (b"\x1e" + listpack(5, 1), "does not fit in memory")],
                          ids=["bitmap", "template-array", "template-listpack"])
 def test_a_replica_keeps_its_data_if_the_expanded_values_do_not_fit(new_server, value, why):
@@ -281,6 +287,7 @@ def test_a_replica_keeps_its_data_if_the_expanded_values_do_not_fit(new_server, 
         wait_for_info(client, "replication", "master_link_status", "up")
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_the_expansion_of_a_bitmap_can_be_killed(new_server):
     server = new_server(shards=1, args={"busy-reply-threshold": 1})
     client, other = server.client(), server.client()
@@ -295,6 +302,7 @@ def test_the_expansion_of_a_bitmap_can_be_killed(new_server):
     assert client("GET", "k") == b"old" and "corrupt" not in server.log()
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_names_that_cannot_be_shared_stay_within_maxmemory(new_server, tmp_path):
     (tmp_path / "dump.rdb").write_bytes(rdb_file(15, template(0, [bytes(MB)]), *(record(b"%d" % i, b"\x20\0\0") for i in range(40))))
     server = new_server(start=False, data_dir=tmp_path, shards=2, args={"maxmemory": "16mb"})

@@ -75,6 +75,7 @@ def test_writes_to_large_values_during_a_snapshot(new_server, shards, kind, seed
     assert state(server.start().client()) == wanted
 
 
+@pytest.mark.not_with("flash", reason="a snapshot needs memory for the copy of a large cold value")
 def test_a_write_does_not_save_a_large_value_first(new_server):
     """The replica reads nothing, and the limit is too small to buffer the value."""
     server = new_server(shards=1, args=DEBUG | {"rdbcompression": "no", "shutdown-timeout": 0})

@@ -38,6 +38,7 @@ def test_a_corrupt_aof_is_repaired(new_server):
     assert "No errors found" in tool("--check-aof", data_dir)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("shard_counts", [[2], [2, 3]], ids=["one_generation", "two_generations"])
 def test_a_repair_says_how_much_it_drops(new_server, shard_counts):
     """A start with another shard count begins a new generation, which the repair drops whole."""
@@ -62,6 +63,7 @@ def test_a_repair_says_how_much_it_drops(new_server, shard_counts):
     assert "dropped" not in tool("--fix-aof", directory).lower()
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_damage_that_passes_for_a_power_loss_is_reported(new_server):
     """Without an fsync, no later frame shows that the damaged one was durable."""
     server = new_server(shards=1, args={"appendonly": "yes", "appendfsync": "no"})
@@ -79,6 +81,7 @@ def test_damage_that_passes_for_a_power_loss_is_reported(new_server):
     assert f"the frame at offset {offset} is invalid" in server.log_since_start()
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_single_segment_is_checked_for_damage(new_server):
     server = new_server(shards=1, args={"appendonly": "yes"})
     assert server.client()("SET", "key", "value") == "OK" and server.terminate() == 0
@@ -102,6 +105,7 @@ def test_a_repair_that_fails_leaves_the_original_in_place(tmp_path, monkeypatch)
     assert path.read_bytes() == valid and path.with_suffix(".aof.damaged").read_bytes() == original
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("patterns", [["*.base.rdb"], ["*.base.rdb", "*.seg"]], ids=["base", "base_and_segments"])
 def test_tools_read_files_that_a_crash_has_left_under_their_temporary_names(new_server, tmp_path, patterns):
     """A rewrite writes the manifest first and then renames its files. A start completes the renames."""

@@ -101,6 +101,7 @@ def test_missing_data_is_found_and_restored(new_server, tmp_path):
 
 # ---- stalls ----
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_writes_resume_when_a_script_is_killed_or_a_busy_shard_goes_on(new_server):
     """The two incidents overlap, because each takes seconds to show."""
     scripted = new_server(shards=2, args={"busy-reply-threshold": 10})
@@ -167,6 +168,7 @@ def test_a_library_is_deleted_to_make_room(new_server):
     assert int(info(client, "used_memory_scripts")) < before
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_a_full_server_runs_scripts_once_it_has_room(new_server):
     client = new_server().client()
     run(client, ("SADD", "set", *(f"{n:050}" for n in range(20000))))
@@ -190,6 +192,7 @@ def test_another_address_is_added_to_bind(new_server):
         assert client("PING") == "PONG"
 
 
+@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")
 def test_a_higher_limit_of_open_files_admits_more_clients(new_server):
     server = new_server(start=False, args={"maxclients": 500})
     assert logs(start_under(server, "prlimit", "--nofile=200").start(), "has been reduced") and server.terminate() == 0
@@ -229,6 +232,7 @@ def test_a_full_server_delivers_messages_once_earlier_ones_are_acknowledged(new_
     cure(client, read, "OOM command", ("XACK", "s", "g", *range(1, 500 * count + 1)))
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_the_flash_tier_gets_more_room(new_server, flash_dir):
     server, value = new_server(args=flash_dir() | {"flash-size": "2mb", "maxmemory": "3mb"}), random.Random(0).randbytes(10000)
     client = server.client()

@@ -55,6 +55,7 @@ def test_large_values_are_streamed_while_keys_change_and_the_replica_pauses(prim
     assert copy.start().client()("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.not_with("flash", reason="expects overwritten values to fill a snapshot's buffer, which keeps only their stubs")
 @pytest.mark.parametrize("command", ["SET", "RPUSH"])
 def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(primary, command):
     client = primary.client()
@@ -94,6 +95,7 @@ def test_a_diskless_sync_finishes_under_small_writes_to_large_values(new_server,
     assert server.start().client()("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.not_with("flash", reason="expects overwritten values to fill a snapshot's buffer, which keeps only their stubs")
 @pytest.mark.parametrize("tags, limit, fits", [("a", "48mb", True), ("abcd", "24mb", False)])
 def test_the_shards_share_one_limit_for_changed_keys(new_server, tags, limit, fits):
     server = new_server(shards=8, args=ARGS | {"snapshot-buffer-limit": limit})

@@ -25,6 +25,7 @@ def leave_gap(primary, proxy, replica, seed):
     proxy.edits.clear()
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("is_chained", [False, True])
 def test_the_link_carries_the_gap_of_a_partial_resync(proxied, node, is_chained, seed):
     primary, proxy, replica = proxied
@@ -42,6 +43,7 @@ def test_the_link_carries_the_gap_of_a_partial_resync(proxied, node, is_chained,
     assert all(9000 < sizes[stream] < 1_000_000 for stream in range(4))
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_later_writes_take_no_bandwidth_from_a_link_that_is_far_behind(proxied):
     """Redis 8.8.0 sends them after the missed ones, so its lag shrinks whenever the network is faster than the writes.
     Streams that ran ahead would make the lag grow towards client-output-buffer-limit."""

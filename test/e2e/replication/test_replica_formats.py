@@ -114,6 +114,7 @@ REFUSED_FILES = {
 }
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 def test_a_refused_full_sync_says_why_and_keeps_the_data(node, fake, load):
     replica = node(repl_compression="zstd", repl_diskless_load=load, rdb_version_check="strict", shards=1)

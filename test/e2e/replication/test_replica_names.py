@@ -28,6 +28,7 @@ def test_by_default_a_stock_replica_gets_a_full_sync_in_place_of_a_renamed_comma
     assert info(client, "sync_full") == "2" and "set repl-command-names" in server.log()
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("setting, names, line, sent", [
     ("original", "SADD add", "add s 1", "sadd s 1"),
     ("original", "SET", "MSET a 1", "SET a 1"),

@@ -26,6 +26,7 @@ UNLOADABLE = make_rdb(*[f"new{i}" for i in range(200)], "new0")  # only a load f
 
 # ---- memory ----
 
+@pytest.mark.not_with("compress", reason="measures the memory of values")
 @pytest.mark.axes("shard_count")
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_a_full_sync_needs_memory_for_one_data_set(node, shard_count):

@@ -112,6 +112,7 @@ def test_a_replica_with_the_documented_acl_survives_aof_changes_and_reloads(prim
     assert info(client, "sync_full") == "1"
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_evicted_keys_are_deleted_on_the_replica(primary, new_server):
     client, replica = primary.client(), start_replica(new_server, primary)
     wait_for_replicas(client)

@@ -142,6 +142,7 @@ def test_a_sentinel_failover_for_a_script_loses_nothing():
         old.kill()
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_cluster_failover_for_a_script_loses_nothing(new_server):
     primary, _, _, replica = cluster.create_cluster(new_server, 3, 1, shards=4, args={"busy-reply-threshold": 100})
     keys, writers = keys_of(0, 3, 8), [primary.server.client() for _ in range(8)]
@@ -165,6 +166,7 @@ def test_a_healthy_replica_is_not_dropped_under_large_writes(node, layout, long)
     assert syncs(primary) == (1, 0)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_stopped_replica_stalls_nothing_and_is_dropped_at_its_limit(node):
     """What waits for it is shown as its output, and evicts no keys."""
     primary = node(client_output_buffer_limit="replica 64mb 0 0", repl_backlog_size="1mb", maxmemory="30mb", maxmemory_policy="allkeys-lru")
@@ -317,6 +319,7 @@ def test_a_replica_whose_shutdown_fails_follows_its_primary_again(node):
     assert syncs(primary) == (1, 1)
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_promoted_replica_holds_no_torn_transaction(proxied):
     primary, proxy, replica = proxied
     follow(replica, primary, proxy.port)
@@ -418,6 +421,7 @@ def offer(client):
     return client("REPLCONF", "capa", "shard-streams-4").split()[3]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_stream_needs_the_token_and_the_user_of_its_link(node):
     """The token can appear in the slow log."""
     link = node(2)
@@ -508,6 +512,7 @@ def test_a_broken_connection_leads_to_a_partial_resync(proxied, name, seed):
     assert_same(primary, replica)
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_broken_stream_ends_the_link_while_a_round_waits_for_another(proxied):
     primary, proxy, replica = proxied
     assert replica("CONFIG", "SET", "repl-timeout", 3600) == "OK"
@@ -520,6 +525,7 @@ def test_a_broken_stream_ends_the_link_while_a_round_waits_for_another(proxied):
     assert syncs(primary) == (1, 1)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("name, edit, reason", [
     (1, lambda frame: b"garbage\r\n" + frame, "a frame is malformed"),
     (1, lambda frame: frame[:-3] + b"?\r\n", "a frame is damaged"),
@@ -551,6 +557,7 @@ def test_a_round_that_claims_to_begin_in_a_missing_database_is_refused(proxied, 
     assert replica("DBSIZE") == 0
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_streams_that_are_exchanged_are_refused(proxied):
     primary, proxy, replica = proxied
     proxy.renamed = {b"1": b"2", b"2": b"1"}
@@ -645,6 +652,7 @@ def test_chains_failover_and_demotion(node, seed):
     assert syncs(first)[0] == syncs(third)[0] == 1
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_manual_cluster_failover_loses_nothing(new_server):
     old, new = cluster.create_cluster(new_server, 1, 1, shards=4)
     for turn in range(2):

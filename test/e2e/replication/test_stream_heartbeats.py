@@ -4,6 +4,8 @@ import collections
 import contextlib
 import re
 
+import pytest
+
 from support.replication import info
 from support.shard_streams import KEYS, assert_same, follow, node, proxied, syncs  # noqa: F401
 from support.stream_proxy import HEARTBEAT, StreamProxy
@@ -62,6 +64,7 @@ def test_a_dead_stream_is_noticed_without_a_write(proxied):
     assert_same(primary, replica)
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_replica_with_a_stalled_stream_lags_until_the_stream_moves(proxied):
     """The link goes on with pings and descriptors. A stream that is only slow causes no lag."""
     primary, proxy, replica = proxied

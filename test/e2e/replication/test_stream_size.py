@@ -92,6 +92,7 @@ def test_replicas_get_the_command_and_compute_the_same_result(new_server, shards
     assert info(client, "sync_full") == "1"
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("shards, tag", [(1, ""), (4, "{a}"), (16, "{a}")])
 def test_the_aof_gets_the_command_if_its_keys_share_a_shard(new_server, shards, tag):
     server = new_server(shards=shards, args=ARGS | {"appendonly": "yes"})

@@ -93,6 +93,7 @@ def assert_old_data(replica):
     assert replica.do("KEYS *") == [b"a"]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.axes("replica_shards")
 @pytest.mark.parametrize("shards, replica_shards", [(1, 4), (4, 16), (16, 3)])
 def test_the_streams_share_the_snapshot_and_the_replica_keeps_it(node, shards, replica_shards):
@@ -107,6 +108,7 @@ def test_the_streams_share_the_snapshot_and_the_replica_keeps_it(node, shards, r
     assert (replica("DBSIZE"), replica("FCALL", "f", 0)) == (KEYS, 7)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("mode, shards, replica_shards", [("swapdb", 4, 16), ("flushdb", 4, 1), ("on-empty-db", 16, 4)])
 def test_the_streams_share_the_snapshot_of_a_replica_without_a_file(node, mode, shards, replica_shards):
     primary, replica = new_primary(node, shards), node(shards=replica_shards, repl_diskless_load=mode)
@@ -171,6 +173,7 @@ def test_a_replica_that_hangs_does_not_hold_up_the_one_that_shares_its_file(node
     victim.server.kill()
 
 
+@pytest.mark.not_with("flash", reason="measures the server's memory, which includes the buffers of reads")
 def test_a_large_element_is_not_copied_for_each_replica(node):
     """The snapshot holds one copy, and each stream only a piece of it."""
     primary = new_primary(node, shards=1, keys=1, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
@@ -214,6 +217,7 @@ def test_the_death_of_the_primary_leaves_the_old_data(node, mode):
     assert_old_data(replica)
 
 
+@pytest.mark.fails_with_many_shards("each shard stream has its own socket buffers, into which the test's data fits")
 @pytest.mark.parametrize("ending, reason", [(lambda process: process.kill(), "lost"), (suspend, "has not read its snapshot")], ids=["dies", "hangs"])
 def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot(node, ending, reason):
     primary = new_primary(node, shards=2, keys=60000, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
@@ -228,6 +232,7 @@ def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snap
     finish_sync(primary, survivor)
 
 
+@pytest.mark.fails_with_many_shards("each shard stream has its own socket buffers, into which the test's data fits")
 def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(node):
     """The overwritten values must be in RAM to fill the snapshot's buffer."""
     primary, replica = new_primary(node, shards=1, keys=15000, snapshot_buffer_limit="1mb", flash_spill_all="no"), node()
@@ -270,6 +275,7 @@ def change_range(offset, size):
     return lambda number, data: re.sub(rb"\$(\d+) (\d+) (\d+)\r\n", replace, data) if number == 0 else data
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.axes("mode")
 @pytest.mark.parametrize("change, reason", [
     (change_range(1, 0), "outside their range"), (change_range(0, -1), "outside their range"),
@@ -287,6 +293,7 @@ def test_blocks_that_do_not_fill_their_range_leave_the_old_data(node, change, re
         assert_old_data(replica)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_damaged_block_is_reported_although_the_primary_then_closes_the_link(node):
     """Blocks can overtake the reply to PSYNC, which the proxy withholds here."""
     primary, replica = new_primary(node), new_replica(node)

@@ -174,6 +174,7 @@ def test_a_rewrite_does_not_repeat_the_last_round_of_an_idle_stream(node):
     wait_until(is_dropped)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("push", [("RPUSH", OWN_KEYS[2], "once"), ("LMOVE", OWN_KEYS[1], OWN_KEYS[2], "LEFT", "LEFT")], ids=["local", "lent"])
 def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, push):
     """The base has the write, and the new segment's first input frame has it as unconfirmed. The next input frame comes with the tick."""
@@ -207,6 +208,7 @@ def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, st
     assert_has_all(connect(replica.server.start(args=AS_PRIMARY)))
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_new_aof_gets_no_link_note_while_a_round_is_in_flight(proxied, node):
     """The round might have run before the AOF began, and recovery would run it again. A link frame has the replication ID."""
     primary, proxy, _ = proxied
@@ -311,6 +313,7 @@ def test_what_arrives_while_the_disk_is_full_is_written_later(node, streams):
     assert counts_of(connect(replica.server.start(args=AS_PRIMARY)), KEYS) == [1] * 4
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones(node, tmp_path, monkeypatch):
     """The start that finds that out may itself crash at any write."""
     primary = node()
@@ -341,6 +344,7 @@ def test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones
 LOOKALIKE = b"\r\n#m ff 0 fe 9 9 0000000000000000\r\n#r 100 0 ff 0000000000000000\r\n"
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_repair_does_not_bring_back_the_write_that_it_drops(node, streams):
     """The guide's way to undo a FLUSHALL. The input frame that has it comes before the line that is deleted."""
@@ -354,6 +358,7 @@ def test_a_repair_does_not_bring_back_the_write_that_it_drops(node, streams):
     assert replica.server.start(args=AS_PRIMARY).client()("GET", "a") == LOOKALIKE
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_cut_does_not_bring_back_the_writes_that_it_drops(node):
     primary = node(1)
     replica = aof_replica(node, primary, "no", aof_timestamp_enabled="yes")
@@ -369,6 +374,7 @@ def test_a_cut_does_not_bring_back_the_writes_that_it_drops(node):
     assert replica.server.start(args=AS_PRIMARY).client()("GET", "a") == LOOKALIKE
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_after_a_crash_the_tools_leave_the_unapplied_writes_to_the_next_start(proxied, node, tmp_path):
     server = hold_unapplied(proxied, node).server
     assert proxied[0].pipeline(("SET", "lookalike", LOOKALIKE), *(("INCRBY", key, 0) for key in KEYS)) == ["OK"] + [2] * 4
@@ -415,6 +421,7 @@ def write_mixed(primary, rng, count):
     return primary("DEBUG", "DIGEST")
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_crash_while_catching_up_keeps_each_write_once(node, seed, streams):
     """One shard of the replica is behind, and the others have applied what they could."""
@@ -430,6 +437,7 @@ def test_a_crash_while_catching_up_keeps_each_write_once(node, seed, streams):
     assert connect(replica.server.start(shards=2, args=AS_PRIMARY))("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_crash_during_a_promotion_keeps_each_write_once(node, seed, streams):
     primary = node()

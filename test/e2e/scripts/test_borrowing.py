@@ -127,6 +127,7 @@ def test_a_script_that_no_longer_needs_other_shards_stops_borrowing(wide):
     assert (counted.borrowers, counted.rollbacks) == (CREDIT, 0)
 
 
+@pytest.mark.not_with("flash", reason="counts borrowers or rollbacks, but a script borrows each undeclared key that is cold")
 def test_a_script_without_declared_keys_runs_on_the_owner_of_its_argument(wide):
     script, keys = unique("return redis.call('incr', ARGV[2])"), keys_on(range(64))
     assert wide.pipeline(*[("EVAL", script, 0, "word", key) for key in keys]) == [1] * 64
@@ -169,6 +170,7 @@ def test_predicted_keys_take_the_messages_of_declared_ones(new_server, pattern, 
     assert (counted.borrowers, counted.rollbacks) == (0, 0) and counted.messages <= 20 * (messages + 1)
 
 
+@pytest.mark.not_with("flash", reason="counts borrowers or rollbacks, but a script borrows each undeclared key that is cold")
 def test_a_wrong_prediction_is_corrected(new_server):
     """The script stops using a predicted key, and later uses a declared key for the first time."""
     client, (first, second, declared) = new_server(shards=4, args={"move-clients": "no"}).client(), keys_on([1, 2, 3], 4)
@@ -548,6 +550,7 @@ def test_scripts_that_take_keys_in_opposite_orders_all_end(new_server, rival):
     assert sum(map(int, totals)) == 0 and server.start().client()("MGET", *keys) == totals
 
 
+@pytest.mark.not_with("flash", reason="counts borrowers or rollbacks, but a script borrows each undeclared key that is cold")
 def test_a_tag_whose_entries_are_being_read_is_invalidated_in_three_runs(new_server):
     server, keys = new_server(shards=4), [f"entry:{i}" for i in range(2000)]
     client, reader, done = server.client(), server.client(), threading.Event()

@@ -106,6 +106,7 @@ def replies_while_busy(server, runner_line, lines, is_pipelined=False):
     return [repr(reply) for reply in replies]
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("backend", ["io_uring", "epoll"])
 @pytest.mark.parametrize("line", [("EVAL", FOREVER, 1, "key"), ("FCALL", "forever", 1, "key")], ids=["script", "function"])
 def test_busy_replies_match_redis(new_server, reference, backend, line):
@@ -287,6 +288,7 @@ def assert_writes_continue(client, key):
         wait_until(lambda: client("SET", key, "1") == Status("OK"))  # BUSY while a shard is starved of CPU
 
 
+@pytest.mark.not_with("flash", reason="reads beside a busy script, when a request that would wait gets BUSY")
 @pytest.mark.axes("before")
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 @pytest.mark.parametrize("text", ["", "redis.call('set', KEYS[1], 1) "], ids=["reads", "writes"])
@@ -380,6 +382,7 @@ def test_a_script_with_few_slow_commands_becomes_busy(new_server):
     assert "Script killed by user with SCRIPT KILL..." in runner.reply()
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_earlier_pipeline_replies_are_sent_while_a_script_runs(new_server):
     """For one of the two keys, the script runs on the connection's own shard."""
     server = new_server(shards=2, args=THRESHOLD)
@@ -508,6 +511,7 @@ def test_a_pipeline_that_was_waiting_for_a_reply_can_kill_a_script_on_its_shard(
     assert "killed" in script.reply()
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_an_info_that_has_waited_for_another_shard_gets_busy(new_server):
     """Its own shard has begun the script meanwhile. Redis 8.8 also refuses INFO during a script."""
     server = new_server(shards=2, args=THRESHOLD | stall.ARGS)

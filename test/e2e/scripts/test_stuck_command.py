@@ -72,6 +72,7 @@ def test_a_writing_script_that_is_not_yet_busy_does_not_outlast_the_shutdown(new
     assert server.wait_for_exit() == 0
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_new_clients_avoid_a_stuck_shard(new_server):
     server = new_server(shards=2, args=ARGS)
     waiting = client_on(server, 0)

@@ -180,6 +180,7 @@ def test_flushes_drop_the_indexes_of_their_database(client):
         assert run(client, CREATE, "FT.ALIASADD alias idx", "SELECT 1", "FLUSHDB", "SELECT 0", "FT._LIST", flush, "FT._LIST")[-3::2] == [["idx"], []]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("flush", [["FLUSHALL"], ["MULTI", "FLUSHDB", "EXEC"]])
 def test_a_shard_port_flushes_its_own_keys_and_all_indexes(new_server, flush):
     server, ports = start_with_shard_ports(new_server, args={"appendonly": "yes"})
@@ -220,6 +221,7 @@ def test_limits(new_server):
         assert set(replies) == {"OK"} and "(10000) reached" in last
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_no_more_definitions_are_accepted_than_a_restart_loads(new_server):
     client = new_server(shards=1, args=DEBUG).client()
     prefixes = ["PREFIX", 64, *(f"{n}:".ljust(64_000) for n in range(64))]
@@ -292,6 +294,7 @@ def test_eviction_frees_index_memory(new_server):
     assert 900 < as_dict(figures)["num_docs"] == keys < 1500
 
 
+@pytest.mark.not_with("compress", reason="measures the memory of values")
 def test_results_evict_few_keys(new_server):
     """The limits are taken from the size of the documents, so these begin in RAM."""
     client = new_server(shards=2, args={"maxmemory-policy": "allkeys-lru", "search-timeout": 0, "flash-spill-all": "no"}).client()
@@ -320,6 +323,8 @@ def test_a_query_waits_while_eviction_makes_room_for_the_scan(new_server):
     run(client, "MULTI", CREATE, f"CONFIG SET maxmemory {empty + 1_000_000}", "EXEC", "FT.SEARCH idx * LIMIT 0 0")
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
+@pytest.mark.not_with("flash", reason="measures the server's memory, which includes the buffers of reads")
 def test_the_scan_waits_for_memory(new_server):
     client = new_server(shards=3).client()
     add_texts(client, range(3000))

@@ -37,6 +37,7 @@ def count_found(client, name="idx"):
     return client("FT.SEARCH", name, "*", "LIMIT", 0, 0)[0]
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.smoke
 @pytest.mark.parametrize("is_scanned", [False, True])
 def test_others_are_served_and_the_index_goes_last(server, new_server, is_scanned):
@@ -69,6 +70,7 @@ def test_the_slow_log_has_the_time_of_all_steps(server):
     assert logged_us == pytest.approx(counted_us, rel=0.05)
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_after_a_crash_the_index_covers_the_remaining_keys(server):
     fill(server.client())
     left = begin_drop(server)[2]
@@ -78,6 +80,7 @@ def test_after_a_crash_the_index_covers_the_remaining_keys(server):
     assert client.pipeline("FT.DROPINDEX idx DD", "DBSIZE") == ["OK", 0]
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("change, error", [("REPLICAOF 127.0.0.1 1", "READONLY"), ("ACL SETUSER default resetkeys %R~*", "NOPERM")])
 def test_the_deletion_ends_when_it_is_no_longer_allowed(server, change, error):
     fill(server.client())
@@ -87,6 +90,7 @@ def test_the_deletion_ends_when_it_is_no_longer_allowed(server, change, error):
     assert index_info(admin) and count_found(admin) == admin("DBSIZE") == left
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_an_alias_that_moves_does_not_redirect_the_deletion(server):
     client = server.client()
     fill(client)
@@ -96,6 +100,7 @@ def test_an_alias_that_moves_does_not_redirect_the_deletion(server):
     assert runner.reply() == "OK" and client.pipeline("FT._LIST", "KEYS *") == [["new"], [b"new:1"]]
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("expires", [False, True])
 def test_the_keys_that_swapdb_brings_in_are_kept(new_server, expires):
     server = new_server(shards=2, args=ARGS)
@@ -112,6 +117,7 @@ def test_the_keys_that_swapdb_brings_in_are_kept(new_server, expires):
     assert expires or "SWAPDB" in runner.reply()
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_the_deletion_ends_although_a_client_keeps_adding_keys(server):
     writer = server.client()
     fill(writer)
@@ -125,6 +131,8 @@ def test_the_deletion_ends_although_a_client_keeps_adding_keys(server):
     assert writer("EXISTS", "doc:1", "doc:2") == 1 and writer("DBSIZE") <= 201
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.not_with("flash", reason="counts the slow commands in a client's turn, but one with a cold value runs after the turn")
 def test_a_writer_that_outruns_the_indexing_cannot_keep_the_deletion_from_ending(new_server):
     server = new_server(shards=1, args=ARGS)
     writer = server.client()
@@ -143,6 +151,7 @@ def test_a_writer_that_outruns_the_indexing_cannot_keep_the_deletion_from_ending
     assert any(has_ended() for _ in range(100)) and runner.reply() == "OK"
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_writers_that_outrun_the_scan_cannot_keep_the_deletion_from_ending(new_server):
     server = new_server(shards=1, args=ARGS | {"busy-reply-threshold": 600_000})  # FT._LIST must wait for the last step, however slow
     fill(server.client())
@@ -155,6 +164,7 @@ def test_writers_that_outrun_the_scan_cannot_keep_the_deletion_from_ending(new_s
     assert batch < 99 and runner.reply() == "OK"
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_an_expiry_is_sliced_and_a_query_does_not_cancel_it(server):
     client = server.client()
     fill(client, expires=True)
@@ -165,6 +175,7 @@ def test_an_expiry_is_sliced_and_a_query_does_not_cancel_it(server):
     assert client("DBSIZE") == 0
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_an_expiry_stops_deleting_when_its_creator_may_no_longer(new_server):
     server = new_server(shards=2, args=ARGS)
     admin, user = server.client(), server.client()
@@ -185,6 +196,7 @@ def interrupt(server, expires):
     return (None, admin, pause_in_the_middle(admin)) if expires else begin_drop(server)
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("peer", REDIS_8)
 @pytest.mark.parametrize("expires", [False, True])
 def test_a_redis_replica_gets_each_step(new_server, peer, expires):
@@ -201,6 +213,7 @@ def test_a_redis_replica_gets_each_step(new_server, peer, expires):
     assert (admin("KEYS", "*"), info(admin, "sync_full"), info(replica, "unexpected_error_replies")) == ([b"kept"], "1", "0")
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("expires", [False, True])
 def test_after_a_failover_the_new_primary_can_finish_the_deletion(new_server, expires):
     server = new_server(shards=3, args=ARGS)

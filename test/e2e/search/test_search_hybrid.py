@@ -40,6 +40,7 @@ def test_it_fuses_what_two_searches_find_on_any_number_of_shards(new_server, see
         changes = [random_document(rng, rng.randrange(120)), ("DEL", rng.randrange(120))]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_results_and_profiles_cover_the_whole_cluster(new_server, seed):
     rng, twin = random.Random(seed), Twin(new_server, shards=2)
     for client in twin.single, twin.nodes[0].client:

@@ -32,6 +32,7 @@ def copy_document(client, copies):
     client.reply()
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("shards", [1, 2])
 def test_a_writer_waits_for_its_documents_and_the_count_is_exact_meanwhile(new_server, shards):
     node = new_server(shards=shards, args=ARGS)
@@ -54,6 +55,7 @@ def test_a_writer_without_a_next_command_waits_for_its_reply(new_server, prefix)
     assert as_dict(neighbour("FT.INFO", "idx"))["num_records"] >= (1500 - 256) * 150
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_a_transaction_on_lent_keys_holds_its_client(new_server):
     writer = new_server(shards=2, args=ARGS).client()
     run(writer, CREATE)
@@ -83,6 +85,7 @@ def send_together(node, *batches):
         node.process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_released_writers_take_turns(new_server):
     node = new_server(shards=1, args=ARGS | {"client-turn-us": 1})
     writers = [node.client() for _ in range(4)]
@@ -95,6 +98,7 @@ def test_released_writers_take_turns(new_server):
     assert len({own["eventloop_cycles"] for own in stats}) == len(writers)
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.parametrize("command, is_held", [(("EXPIRE", "doc:1", 1000), True), (("RENAME", "doc:1", "doc:0"), True), (("DEL", "doc:1"), False)])
 def test_an_edit_is_held_while_a_query_waits(new_server, command, is_held):
     """Otherwise a stream of edits would keep the index behind, and the query would never be answered."""
@@ -119,6 +123,7 @@ def test_a_held_writer_goes_on_when_its_index_is_dropped(new_server):
     assert writer("DBSIZE") == 0
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_replica_holds_its_stream_and_catches_up(new_server, streams):

@@ -96,6 +96,7 @@ def test_a_phrase_cannot_multiply_the_words_of_a_document(patient):
     assert patient("FT.SEARCH", "i", f'"{"x " * 300}"', "NOCONTENT").code == "SEARCH_LIMIT_OVER"
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 @pytest.mark.parametrize("term, count", [("xx*", 1000), ("x" * 8000 + "b", 480)], ids=["prefix", "word"])
 def test_comparing_long_words_counts_as_work(patient, term, count):
     """Each term of the query is compared at each occurrence, and a document cannot pause."""
@@ -104,6 +105,7 @@ def test_comparing_long_words_counts_as_work(patient, term, count):
     assert patient("FT.SEARCH", "i", "|".join([term] * count), "NOCONTENT").code == "SEARCH_LIMIT_OVER"
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_parsing_long_numbers_counts_as_work(patient):
     run(patient, ["FT.CREATE i SCHEMA t TEXT", ("HSET", "a", "n", "1." + "3" * 5000)])
     assert patient("FT.AGGREGATE", "i", "*", "LOAD", 1, "n", *["FILTER", "@n" + "+@n" * 2000] * 8).code == "SEARCH_LIMIT_OVER"

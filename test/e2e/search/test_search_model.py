@@ -213,6 +213,7 @@ def test_results_are_those_of_a_scan_with_any_number_of_shards(new_server, seed,
         exercise(rng, clients, 2 * long)
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 @pytest.mark.parametrize("shards", [1, 4, 16])
 def test_evicted_keys_leave_the_results(new_server, seed, long, shards):
     rng = random.Random(seed)

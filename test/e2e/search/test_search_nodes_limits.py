@@ -21,6 +21,7 @@ def info(node, field):
     return int(info_dict(node("INFO", "everything"))[field])
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own connections to other nodes")
 def test_a_burst_of_queries_leaves_descriptors_and_connections(new_server):
     """A node that cannot open nodes.conf exits."""
     origin, *others = create_cluster(new_server, 3, args={"maxclients": 100})
@@ -93,6 +94,7 @@ def test_a_pipeline_of_failing_queries_has_one_call_at_a_time(new_server):
     assert info(other, "total_connections_received") - before < 40
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_the_series_of_other_nodes_count_as_query_memory(new_server):
     """They take several times the size of their message, and could otherwise evict the origin's keys."""
     origin, other = create_cluster(new_server, 2)

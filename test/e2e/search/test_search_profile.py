@@ -53,6 +53,7 @@ def test_mistakes_and_limits(client):
     assert client(*deep)[0] == client("EVAL_RO", "return redis.call(unpack(ARGV))[1]", 0, *deep) == [0]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_profile_counts_what_all_shards_have_done(client):
     query = ("rare | @g:{b}", "VERBATIM", "LIMIT", 0, 2)
     result, (_, (shards,), _, coordinator) = client("FT.PROFILE", "i", "SEARCH", "LIMITED", "QUERY", *query)
@@ -73,6 +74,7 @@ def test_profile_counts_what_all_shards_have_done(client):
     assert steps_of(as_dict(reply["Profile"])["Coordinator"]) == [("Merger", 2), ("Filter", 1), ("Sorter", 1)]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_the_profile_of_ft_hybrid_ends_its_reply(client):
     query = (*"SEARCH rare VSIM @v $q KNN 2 K 4 FILTER @g:{a}".split(), *PARAMS)
     *result, (_, (shards,), _, coordinator) = client("FT.PROFILE", "i", "HYBRID", "QUERY", *query)

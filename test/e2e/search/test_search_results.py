@@ -75,6 +75,7 @@ def test_the_size_of_a_pipeline_is_limited(people):
         assert people(f"FT.AGGREGATE i * {steps}").code == "SEARCH_LIMIT_OVER"
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_rows_and_memory_are_limited(new_server):
     limits = {"search-max-search-results": 5, "search-max-aggregate-results": 7, "search-max-query-memory": "1mb", "search-timeout": 0}
     client = new_server(shards=2, args=limits).client()

@@ -122,6 +122,7 @@ def test_long_queries_do_not_keep_a_short_one_from_beginning(new_server):
     assert [client.reply()[1] for client in slow] == [[b"count", b"10"]] * len(slow)
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_a_long_query_holds_up_nothing(new_server, node, admin):
     slow = start_slow(admin, node.client())
     slow.send("DEL", "a:0")

@@ -367,6 +367,7 @@ def test_memtier_benchmark(new_server):
     assert info_dict(server.client()("INFO", "commandstats"))["cmdstat_set"].startswith("calls=1000,")
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_shard_ports_use_tls_with_tls_cluster(new_server):
     server = new_server(shards=2, tls=True, args={"shard-ports": "yes", "tls-cluster": "yes"})
     first = server.tls_port + 1
@@ -374,6 +375,7 @@ def test_shard_ports_use_tls_with_tls_cluster(new_server):
     assert run("redis-cli", "-c", "-p", first, *tool_options(), "SET", "foo", "v") == "OK\n"
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_shard_ports_follow_a_change_of_tls_cluster(new_server):
     server = new_server(shards=2, tls=True, args={"shard-ports": "yes"})
     client = server.client()

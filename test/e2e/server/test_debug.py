@@ -274,6 +274,7 @@ def test_shards_and_locks_are_described(aof_server):
     assert [line for line in locks if line.startswith("shard")] == [f"shard {i}:" for i in range(aof_server.shards)]
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_locks_shows_the_queue_of_a_key(new_server):
     """RENAME holds its source while the owner of the target is stopped."""
     server = new_server(shards=3, args=DEBUG | stall.ARGS)

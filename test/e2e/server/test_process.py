@@ -228,6 +228,7 @@ def test_under_upstart_the_server_stops_itself_until_it_is_continued(new_server,
     assert b"process_supervised:upstart\r\n" in server.client()("INFO", "server")
 
 
+@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")
 def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     server = new_server(shards=2, start=False)
     plain = server.command
@@ -237,6 +238,7 @@ def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     assert "maxclients has been reduced to 168" in server.log_since_start()
 
 
+@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")
 @pytest.mark.parametrize("limit, shards, primary_shards, args", [
     pytest.param("-Sn 100", 32, 32, {"appendonly": "yes"}, id="streams and AOF"),
     pytest.param("-Sn 100", 4, 64, {}, id="larger primary"),
@@ -272,6 +274,7 @@ os.execv(sys.argv[1], sys.argv[1:])
 """
 
 
+@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")
 @pytest.mark.parametrize("backend", ("io_uring", "epoll"))
 def test_clients_wait_in_the_backlog_when_descriptors_run_out(new_server, backend):
     server = new_server(shards=2, backend=backend, start=False)

@@ -71,6 +71,7 @@ def test_runs_under_the_filter_of_debians_unit(new_server, monkeypatch, shards, 
     check_all_persistence(server)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.skipif(len(CPUS) < 2, reason="needs two CPUs, or pinning is invisible")
 def test_a_filter_that_allows_pinning_pins_only_the_shards(new_server):
     server = restrict(new_server(start=False, shards=4, args={"cpu-list": CPUS[0]}), deny=["reboot"]).start()
@@ -84,6 +85,7 @@ def test_reading_the_topology_needs_no_denied_call(new_server):
     assert restrict(server, **debian_unit_filter()).start().client()("PING") == "PONG"
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.skipif(CPUS[:2] != [0, 1], reason="needs CPUs 0 and 1, like the synthetic machines")
 @pytest.mark.parametrize("machine,nodes", [("package:2 [numa] core:1 pu:1", ["0", "1"]), ("core:2 pu:1", ["0", "0"])])
 def test_shards_visit_only_their_own_numa_node(new_server, monkeypatch, machine, nodes):
@@ -133,6 +135,7 @@ def test_the_rings_of_many_shards_fit_into_the_default_locked_memory(new_server,
     fill(server.client(), "key")
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.skipif(len(CPUS) < 2, reason="needs two CPUs: one gives one shard anyway")
 def test_the_quota_of_a_parent_cgroup_sets_the_shard_count(new_server):
     """Against the kernel's cgroup v1; cgroup_test.c covers v2 and container layouts."""

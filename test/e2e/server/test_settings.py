@@ -3,6 +3,8 @@
 import signal
 from pathlib import Path
 
+import pytest
+
 from support.resp import Error, info_dict
 from support.wait import wait_until
 
@@ -41,6 +43,7 @@ def test_immutable_basalt_directives_accept_their_current_value(new_server):
     assert client("CONFIG", "SET", "shards", "99") == Error("ERR CONFIG SET failed (possibly related to argument 'shards') - can't set immutable config")
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_tenacity_limits_evictions_per_command(new_server):
     server = new_server(shards=1, args={"maxmemory-policy": "allkeys-random", "enable-debug-command": "yes"})
     client = server.client()
@@ -76,6 +79,7 @@ def test_an_expiry_backlog_does_not_wait_for_the_next_tick(new_server):
     assert slices_to_expire_many(client, 1) > 0
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_more_effort_lengthens_each_slice_of_expiry(new_server):
     """The unit is 0.5 ms. Preemption only lengthens a slice, but it changes how many keys one removes."""
     def mean_slice_ms(effort):

@@ -19,6 +19,7 @@ def test_the_log_shows_port_pid_and_readiness(new_server):
     assert log.index("PID: ") < log.index("Server initialized") < log.index("Ready to accept connections")
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("args, lines", [
     ({}, ["Memory is not limited (maxmemory 0), so the eviction policy does not apply (maxmemory-policy noeviction)",
           'No snapshot is saved automatically (save "")', "The AOF is off (appendonly no), so a restart loses the writes"]),
@@ -77,6 +78,7 @@ def test_a_killed_server_can_rebind_its_port_immediately(new_server):
     assert server.client()("PING") == "PONG"
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_no_logo_without_a_terminal(new_server):
     log = new_server(shards=1).log_since_start()
     assert "PID: " not in log and re.search(r"starting, 1 shard, port=\d+, pid=\d+", log)
@@ -136,6 +138,7 @@ def test_debug_populate_is_refused_during_loading(new_server):
     server.kill()
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_key_load_delay(new_server):
     server = new_server(shards=2, args={**DEBUG, "key-load-delay": 5000})
     server.client()("DEBUG", "POPULATE", 200)

@@ -75,6 +75,7 @@ def test_a_wrong_line_is_reported_with_its_source(tmp_path):
     assert "secret" not in tool("--check-config", path, "--requirepass=secret", code=1)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("shards", [1, 4, 16])
 def test_more_shards_than_cpus_give_a_warning(new_server, tmp_path, shards):
     cpus = sorted(os.sched_getaffinity(0))[:2]
@@ -121,6 +122,7 @@ def set_cgroup_limit(tmp_path, megabytes):
         (tmp_path / name).write_text(str(megabytes << 20))
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_the_shard_count_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path):
     set_cgroup_limit(tmp_path, 40)
@@ -168,6 +170,7 @@ def limited(new_server):
     return make
 
 
+@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")
 @pytest.mark.parametrize("shards, backend, limit", [
     (1, "io_uring", "-v 262144"), (4, "io_uring", "-v 262144"), (16, "io_uring", "-v 262144"), (16, "epoll", "-d 262144"),
     (4, "io_uring", "-v 1400000")])
@@ -189,6 +192,7 @@ def test_a_limited_address_space_holds_data(limited, shards, backend, limit):
     assert server.start().client()("DBSIZE") == 2000
 
 
+@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")
 @pytest.mark.parametrize("limit, size", [("-v 400000", 240 << 20), ("-v 1400000", 750 << 20)])
 def test_a_value_that_cannot_be_duplicated_gets_an_error(limited, limit, size):
     """Each limit has room for the value once. The script may be rolled back, so it would keep the pages that it changes."""

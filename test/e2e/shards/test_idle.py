@@ -23,6 +23,7 @@ def start_pair(new_server, args, replica_args):
     return primary, replica
 
 
+@pytest.mark.not_with("flash", reason="waits for shards that never wake, but with a tier each ticks once a second")
 def test_idle_shards_sleep_until_something_is_due(new_server):
     args = {"appendonly": "yes", "maxmemory": "1gb", "maxmemory-policy": "allkeys-lru", "timeout": 3600}
     primary, replica = start_pair(new_server, args, args)

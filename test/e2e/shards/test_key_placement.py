@@ -16,6 +16,7 @@ def shards_with_keys(client):
     return sum(bool(re.search(r",key_count=[1-9]", line)) for line in lines)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("names, is_together", [
     ("bull:mail:%d", True), ("bull:mail:%d:lock", True), ("jobs/%d", True), ("bull::%d", True),
     ("bull:%d:wait", False), ("bull:mail%d", False), ("job%d", False), ("bull:mail:{%d}", False)])
@@ -34,6 +35,7 @@ def test_a_script_on_keys_with_one_prefix_borrows_nothing(new_server):
         assert counted.borrowers == borrowers
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_each_aof_generation_is_replayed_with_its_own_prefixes(new_server):
     """SUNIONSTORE is logged as such if its keys share a shard, and FLUSHDB applies to one segment's keys."""
     server = new_server(shards=4, args={"appendonly": "yes", PREFIXES: "bull:*:"})

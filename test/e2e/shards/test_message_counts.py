@@ -10,6 +10,8 @@ from support.resp import info_dict
 from support.server import Server
 from support.wait import wait_for_blocked
 
+pytestmark = pytest.mark.not_with("flash", reason="counts messages, to which a request that waits adds its own reply")
+
 REPEATS = 200
 UNDECLARED = "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1])"
 PUBLISHING = "redis.call('incr', KEYS[1] .. ':n') return redis.call('publish', 'news', 'x')"

@@ -69,6 +69,7 @@ def test_busy_clients_spread_unless_that_is_off(start):
     assert {shard_of(client) for client in fixed} == {1}
 
 
+@pytest.mark.not_with("flash", reason="needs 300 reads of one key to end within a tick of 2 ms")
 @pytest.mark.smoke
 @every_backend
 def test_a_client_keeps_its_state(start, backend):
@@ -219,6 +220,7 @@ def test_a_client_of_a_shard_port_stays(new_server):
     assert shard_of(ports[0]) == 0
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_new_clients_spread_evenly_over_more_shards_than_are_compared(new_server):
     server = new_server(shards=40)
     clients = [server.client() for _ in range(120)]

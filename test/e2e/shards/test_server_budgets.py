@@ -29,6 +29,7 @@ def load_scripts(client, count):
     return client.pipeline(*[("SCRIPT", "LOAD", f"{body} return {i}") for i in range(count)])
 
 
+@pytest.mark.not_with("compress", reason="measures the memory of values")
 def test_the_shards_share_their_file_threads_and_snapshot_buffers(new_server):
     server = new_server(shards=64, args={"rdbcompression": "no", "enable-debug-command": "yes"})
     names = Counter(path.read_text().strip() for path in Path(f"/proc/{server.process.pid}/task").glob("*/comm"))
@@ -74,6 +75,7 @@ def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
     assert [writer.reply() for writer in writers] == ["OK"] * 33 + [MB // 4] * 7
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("owners", [1, 11])
 def test_writes_wait_at_one_limit_for_the_replication_logs(new_server, owners):
     """The logs grow while shard 0 sends no markers. The replica has left, so that no reply waits for it."""

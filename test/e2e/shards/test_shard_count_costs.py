@@ -147,6 +147,7 @@ def test_keyspace_events_of_a_batch_share_a_message(sharded, first):
     assert messages(first, write) == 6  # three of them make the reply wait for the events (receipt.h)
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("shards", [2, 16, 64])
 def test_acknowledgements_of_appendfsync_always(new_server, shards):
     """Each owner gets a batch and returns it, is told of the commit unless it was the last, and tells the coordinator."""

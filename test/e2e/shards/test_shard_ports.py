@@ -18,6 +18,7 @@ def fill(client):
     assert client("MSET", "a", 1, "b", 1, "c", 1) == "OK"
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_ports_describe_one_node_per_shard_and_the_main_port_stays_standalone(new_server, backend):
     server, ports = start_with_shard_ports(new_server, backend=backend)
@@ -38,6 +39,7 @@ def test_ports_describe_one_node_per_shard_and_the_main_port_stays_standalone(ne
     assert info_dict(main("INFO"))["redis_mode"] == "standalone"
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_commands_for_a_ports_keys_stay_on_its_shard(new_server):
     server, ports = start_with_shard_ports(new_server)
     main = server.client()
@@ -54,6 +56,7 @@ def test_commands_for_a_ports_keys_stay_on_its_shard(new_server):
     assert hops() - third == second - first + 2
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_whole_keyspace_reads_cover_the_ports_keys(new_server):
     server, ports = start_with_shard_ports(new_server)
     fill(server.client())
@@ -63,6 +66,7 @@ def test_whole_keyspace_reads_cover_the_ports_keys(new_server):
         assert info_dict(port("INFO", "keyspace"))["db0"].startswith("keys=1,")
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("shard, flush", [(0, [["FLUSHALL"]]), (1, [["FLUSHDB"]]), (2, [["MULTI"], ["FLUSHALL"], ["EXEC"]])])
 def test_a_flush_removes_only_the_ports_keys_from_replicas_caches_and_the_aof(new_server, shard, flush):
     server, ports = start_with_shard_ports(new_server, args={"appendonly": "yes", "enable-debug-command": "yes",
@@ -122,6 +126,7 @@ def test_a_late_copy_of_a_command_does_not_replace_a_newer_library(new_server):
     assert main("FCALL", "one", 0) == 2
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_messages_reach_all_ports_and_keyspace_events_only_the_keys_port(new_server):
     server, ports = start_with_shard_ports(new_server, args={"notify-keyspace-events": "E$"})
     channel = b"__keyevent@0__:set"
@@ -153,6 +158,7 @@ def test_client_list_covers_the_ports_clients(new_server):
     assert server.client()("CLIENT", "LIST").count(b" name=n ") == 3
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_cluster_subcommands_that_only_read_have_a_value(new_server):
     """As on the nodes of a Redis 8.8.0 cluster, except that there is no bus and so no link."""
     server, ports = start_with_shard_ports(new_server)

@@ -8,6 +8,7 @@ from support import stall
 from support.wait import wait_until
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_an_exec_has_one_time_although_a_shard_is_late(new_server):
     """As in Redis 8.8.0: if one key has expired, the TTL of another shows a time after that."""
     server = new_server(shards=4, args=stall.ARGS)

@@ -41,6 +41,8 @@ WRITES = {
 }
 
 
+@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 @pytest.mark.parametrize("shards", [1, 4, 16])
 def test_names_are_shared_however_a_hash_is_written(new_server, shards):
     client = new_server(shards=shards, args=DEBUG).client()
@@ -56,6 +58,8 @@ def test_names_are_shared_however_a_hash_is_written(new_server, shards):
     assert client("DEBUG", "DIGEST-VALUE", KEYS[-1]) == digest
 
 
+@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 @pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_names_are_shared_after_a_restart_and_a_full_sync(new_server, appendonly):
@@ -72,6 +76,8 @@ def test_names_are_shared_after_a_restart_and_a_full_sync(new_server, appendonly
     assert_shared(replica)
 
 
+@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 def test_invented_names_are_accounted_and_freed(new_server):
     """Each list of names is used by three hashes, of which one is kept."""
     client = new_server(shards=1).client()
@@ -178,6 +184,8 @@ def test_hashes_that_cross_shards_match_a_model(new_server, long):
     model.check(server.start(shards=2).client())
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 def test_eviction_keeps_the_limit_with_invented_names(new_server):
     client = new_server(shards=4, args={"maxmemory-policy": "allkeys-lru"}).client()
     used = lambda: int(info_dict(client("INFO", "memory"))["used_memory"])  # noqa: E731
@@ -190,6 +198,7 @@ def test_eviction_keeps_the_limit_with_invented_names(new_server):
     wait_until(lambda: used() <= limit)
 
 
+@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
 @pytest.mark.parametrize("shards", [1, 4])
 def test_eviction_frees_names_instead_of_further_keys(new_server, shards):
     """Most of the memory is shared names. Redis 8.8 keeps half of the keys when the limit halves the data."""
@@ -221,6 +230,7 @@ def db_bytes(client, db):
     return int(info_dict(client("INFO", "dbstats")).get(f"dbstat_db{db}", "used_memory=0").partition("used_memory=")[2].partition(",")[0])
 
 
+@pytest.mark.own_shards("fills the pool of field names of one shard")
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
 def test_the_names_of_flushed_hashes_make_room_for_new_keys(new_server, policy):
     """As in Redis 8.8, where the names are freed with their hashes. Four pools take 8 MB."""
@@ -241,6 +251,8 @@ def test_the_names_of_deleted_hashes_are_freed(new_server):
     wait_until(lambda: dataset_bytes(client) <= before - 20 * 5000)
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
 def test_unused_names_admit_no_writes_to_a_full_server(new_server):
     """Evictions in database 1 keep leaving names unused. Database 0 has the server's policy, which is noeviction."""
     client = new_server(shards=4, args={"maxmemory": "100mb", "db-maxmemory": "1 1mb allkeys-lru"}).client()
@@ -253,6 +265,7 @@ def test_unused_names_admit_no_writes_to_a_full_server(new_server):
     assert int(info_dict(client("INFO", "stats"))["evicted_keys"]) > 0
 
 
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 def test_names_move_into_a_database_whose_pool_is_full(new_server):
     client = new_server(shards=1, args={"db-maxmemory": "1 100mb noeviction"}).client()
     run(client, [("EVAL", WIDE_HASHES, 0, "own", 400), ("SELECT", 1), ("EVAL", WIDE_HASHES, 0, "moved", 300)])
@@ -261,6 +274,7 @@ def test_names_move_into_a_database_whose_pool_is_full(new_server):
     wait_until(lambda: db_bytes(client, 1) < 50_000 and db_bytes(client, 0) > total - 100_000)
 
 
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 def test_names_are_counted_after_a_restart_with_fewer_shards(new_server):
     server = new_server(shards=4, args={"appendonly": "yes"})
     run(server.client(), [("EVAL", WIDE_HASHES, 0, "h", 1000)])

@@ -138,6 +138,7 @@ def test_a_series_that_matches_throughout_appears_once(new_server, shards):
         assert [key for key in client.reply() if key.startswith(b"s")] == wanted
 
 
+@pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_the_copies_of_a_query_count_towards_its_memory_limit(new_server):
     client = new_server(shards=2).client()
     load(client, 100, 8000)

@@ -185,6 +185,7 @@ def test_replicas_and_the_aof_keep_the_order_of_concurrent_writes(new_server):
     assert server.start().client()("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 @pytest.mark.parametrize("change, code", [("CONFIG SET min-replicas-to-write 1", "NOREPLICAS"), ("ACL SETUSER u -rm", "NOPERM")])
 def test_a_call_that_is_stopped_between_shards_reports_what_it_has_done(new_server, change, code):
     server = new_server(shards=3, args=UNHURRIED | STALL_ARGS)
@@ -203,6 +204,7 @@ def test_a_call_that_is_stopped_between_shards_reports_what_it_has_done(new_serv
     assert user("RM", cursor).code == code and admin("DBSIZE") == 2
 
 
+@pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_a_shard_port_covers_its_own_keys(new_server):
     server, ports = start_with_shard_ports(new_server)
     server.client()("MSET", "b", 1, "c", 1, "a", 1)

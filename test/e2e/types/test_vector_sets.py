@@ -43,6 +43,7 @@ def graph(client, key):
     return dict(zip(names, run(client, [("VLINKS", key, name) for name in names])))
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_long_commands_let_other_keys_run_and_stay_atomic(new_server, seed):
     rng = random.Random(seed)
     server = new_server(args=DEBUG | {"slowlog-log-slower-than": 0})

@@ -91,7 +91,9 @@ LIMITED = {
 }
 
 
-@pytest.mark.parametrize("setup, command, error", LIMITED.values(), ids=LIMITED.keys())
+@pytest.mark.parametrize("setup, command, error", [
+    pytest.param(*LIMITED["tdigest"], id="tdigest"),
+    pytest.param(*LIMITED["json"], id="json", marks=pytest.mark.not_with("flash", reason="a large value would move for each of 3,600 writes"))])
 def test_the_limit_refuses_a_client_but_not_a_replay(private, setup, command, error):
     client = private.client()
     client.pipeline(*setup, "CONFIG SET command-work-limit 1")
@@ -150,6 +152,7 @@ def test_an_acl_rule_with_such_a_pattern_changes_nothing(new_server, kind):
     assert client.do("ACL USERS") == [b"default"]
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_pubsub_channels_limits_the_work_of_a_long_pattern(new_server):
     server = new_server(shards=2, args={"command-work-limit": "1"})
     client, subscriber = server.client(), server.client()
