@@ -1,53 +1,23 @@
 /* repl_cut.c: step 2 is one pass over the multicasts with writers, which all shards have in one order. */
 #include "cluster/replication/repl_cut.h"
 
+#include "cluster/replication/repl_deps.h"
 #include "cluster/replication/repl_record.h"
 #include "core/base/min_max.h"
 #include "core/base/shard_set.h"
 
 /* ---- step 1 ---- */
 
-/* The place of a record. The requests of one multicast share theirs, so that none is divided. */
-static struct repl_order place_of(const struct repl_record *record) {
-    return repl_record_order(&(struct repl_record){.position = record->position});
-}
-
-/* The place of the last record; the earliest of all if there is none. */
-static struct repl_order find_last_place(struct bytes records) {
-    struct repl_cursor cursor = {.rest = records};
-    struct repl_order last = {};
-    while (repl_cursor_next(&cursor))
-        last = place_of(&cursor.record);
-    return last;
-}
-
-static size_t bytes_through(struct bytes records, struct repl_order place) {
-    struct repl_cursor cursor = {.rest = records};
-    size_t bytes = 0;
-    while (repl_cursor_next(&cursor) && repl_order_compare(place_of(&cursor.record), place) <= 0)
-        bytes = records.len - cursor.rest.len;
-    return bytes;
-}
-
-/* A write has a later place than all that were answered before it (repl_merge.c). A missing write is no earlier than
- * the last record of its stream, so nothing up to the earliest of those can have followed it. Nor can anything that is
- * no later than a settled record. */
-void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *settled) {
-    struct repl_order horizon = {UINT64_MAX, UINT64_MAX};
+/* One pass is enough: a frame that depends on a dropped one has that one's dependencies too (I3 of repl_deps.h). */
+void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *starts,
+                        const struct bytes *deps) {
+    uint64_t ends[SHARDS_MAX];
+    must(count <= SHARDS_MAX);
+    for (unsigned i = 0; i < count; i++)
+        ends[i] = starts[i] + records[i].text.len;
     for (unsigned i = 0; i < count; i++) {
-        struct repl_order last = find_last_place(records[i].text);
-        if (repl_order_compare(last, horizon) < 0)
-            horizon = last;
-    }
-    for (unsigned i = 0; i < count; i++) {
-        must(settled[i] <= records[i].text.len);
-        struct repl_order last = find_last_place(bytes_of(records[i].text.ptr, settled[i]));
-        if (repl_order_compare(last, horizon) > 0)
-            horizon = last;
-    }
-    for (unsigned i = 0; i < count; i++) {
-        size_t bytes = bytes_through(records[i].text, horizon);
-        records[i].text.len = MAX_OF(bytes, settled[i]);
+        uint64_t unmet = repl_deps_find_unmet(deps[i], starts[i], ends, count);
+        records[i].text.len = MIN_OF(records[i].text.len, unmet - starts[i]);
     }
 }
 

@@ -3,9 +3,8 @@
  * The rule is that of AOF recovery (persist/aof/aof_cut.h): *what survives is a prefix of the serial order*. It has the
  * same two steps.
  *
- *   1. If a stream may lack what its shard had sent, all are cut at a point that the primary has passed. The ends of
- *      the rounds are such points. Streams that lack nothing are a state in which the primary has crashed, and need
- *      no such cut.
+ *   1. Each stream ends before its first frame that depends on records which have not arrived (repl_deps.h). What is
+ *      left is a state in which the primary could have crashed.
  *   2. A multicast with cross-shard or chained writes is kept only if all its writers have it, and nothing is kept
  *      after one that is dropped. The commit groups rely on that.
  *
@@ -15,9 +14,9 @@
 
 #include "core/base/buf_ref.h"
 
-/* Step 1. The first settled[i] bytes of each sequence are *settled*: no write that they may have followed is missing.
- * Keeps the records that are no later than a settled one, or than the last one of every sequence. */
-void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *settled);
+/* Step 1. Sequence i begins at position starts[i], and deps[i] has the entries of its repl_deps_list. */
+void repl_cut_to_prefix(struct buf_span *records, unsigned count, const uint64_t *starts,
+                        const struct bytes *deps);
 
 /* Step 2. */
 void repl_cut(struct buf_span *records, unsigned count);

@@ -8,6 +8,9 @@
  * offset at which the value belongs in the next frame of records. The primary sends a heartbeat once per
  * repl-ping-replica-period, which counts for no length or offset.
  *
+ * In a frame of records with dependencies (repl_deps.h), APPLIED is their length. They stand between the line and the
+ * payload, and the frame's seed is their CRC-64, begun with the stream's seed.
+ *
  * If the streams carry a snapshot, the line `$BLOCKS` follows +FULLRESYNC. Each stream then begins with `#t` frames,
  * which have their own numbers. Their TXN is an offset in the RDB file, and their PARTICIPANTS the offset at which
  * their block ends. The link has only empty lines until `$OFFSET BYTES TOTAL`: the frames fill BYTES from OFFSET on, in
@@ -28,7 +31,12 @@ uint64_t repl_frames_id(struct bytes token, unsigned index) {
     return crc64_feed(0, token.ptr, token.len) + index;
 }
 
-void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span records, struct buf *to) {
+static uint64_t seed_with(uint64_t id, struct bytes deps) {
+    return deps.len != 0 ? crc64_feed(id, deps.ptr, deps.len) : id;
+}
+
+void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span records, struct bytes deps,
+                          struct buf *to) {
     struct segment_frame frame = {.kind = SEGMENT_EFFECTS};
     for (struct buf_ref_range r = buf_ref_range_of(records); r.first != r.end; r.first++) {
         frame.seq = ++writer->seq;
@@ -39,11 +47,14 @@ void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span reco
     }
     frame.seq = ++writer->seq;
     frame.known = 0;
-    segment_put_line(to, writer->id, &frame, records.text);
+    frame.applied = deps.len;
+    segment_put_line(to, seed_with(writer->id, deps), &frame, records.text);
+    buf_put_bytes(to, deps);
 }
 
-void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, struct buf *to) {
-    repl_frames_put_head(writer, records, to);
+void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, struct bytes deps,
+                     struct buf *to) {
+    repl_frames_put_head(writer, records, deps, to);
     buf_put_bytes(to, records.text);
 }
 
@@ -74,6 +85,8 @@ void repl_frames_deinit(struct repl_frame_reader *reader) {
         blob_release(reader->values.items[i].blob);
     DYNARRAY_DEINIT(&reader->values);
     buf_deinit(&reader->block);
+    buf_deinit(&reader->frame_deps);
+    repl_deps_list_deinit(&reader->deps);
     buf_deinit(&reader->records);
 }
 
@@ -87,12 +100,13 @@ static bool is_valid_effects(const struct repl_frame_reader *reader, const struc
     uint64_t end = frame->known != 0 ? frame->known : frame->payload_bytes;
     return frame->kind == SEGMENT_EFFECTS && frame->payload_bytes <= INT64_MAX &&
            (frame->known == 0 || frame->payload_bytes != 0) &&
+           frame->applied <= (frame->known == 0 && frame->payload_bytes != 0 ? REPL_DEPS_BYTES_MAX : 0) &&
            (reader->values.count == 0 || DYNARRAY_LAST(&reader->values).at < end);
 }
 
 static bool is_valid_block(const struct repl_frame_reader *reader, const struct segment_frame *frame) {
     return frame->kind == SEGMENT_PART && reader->on_block != NULL && reader->seq == 0 &&
-           frame->payload_bytes != 0 && frame->payload_bytes <= REPL_BLOCK_BYTES_MAX &&
+           frame->applied == 0 && frame->payload_bytes != 0 && frame->payload_bytes <= REPL_BLOCK_BYTES_MAX &&
            frame->txn_id <= INT64_MAX / 2 &&
            frame->participants.words[0] >= frame->txn_id + frame->payload_bytes &&
            frame->participants.words[0] <= INT64_MAX;
@@ -130,7 +144,9 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
         reader->error = frame.seq < seq ? "a frame is repeated" : "a frame is missing";
     reader->line_bytes = line_bytes;
     reader->has_line = true;
-    reader->missing_bytes = frame.payload_bytes;
+    reader->frame_deps.len = 0;
+    reader->frame_deps_bytes = frame.applied;
+    reader->missing_bytes = frame.applied + frame.payload_bytes;
     return line_bytes - before;
 }
 
@@ -160,7 +176,16 @@ static void add_to_records(struct repl_frame_reader *reader, struct bytes data) 
     buf_put_bytes(&reader->records, data);
 }
 
+static size_t read_frame_deps(struct repl_frame_reader *reader, struct bytes data) {
+    data.len = MIN_OF(data.len, reader->frame_deps_bytes - reader->frame_deps.len);
+    buf_put_bytes(&reader->frame_deps, data);
+    reader->missing_bytes -= data.len;
+    return data.len;
+}
+
 static size_t read_frame_payload(struct repl_frame_reader *reader, struct bytes data) {
+    if (reader->frame_deps.len != reader->frame_deps_bytes)
+        return read_frame_deps(reader, data);
     data.len = MIN_OF(data.len, reader->missing_bytes);
     switch (reader->kind) {
     case REPL_FRAME_RECORDS: add_to_records(reader, data); break;
@@ -179,6 +204,8 @@ static void accept_records(struct repl_frame_reader *reader) {
         buf_ref_insert(&reader->records, value);
     }
     reader->values.count = reader->value_bytes = 0;
+    repl_deps_add(&reader->deps, reader->position, buf_bytes(&reader->frame_deps));
+    reader->position += reader->records.len - reader->verified;
     reader->verified = reader->records.len;
 }
 
@@ -187,7 +214,8 @@ static void end_frame(struct repl_frame_reader *reader) {
                            : reader->kind == REPL_FRAME_VALUE
                                ? DYNARRAY_LAST(&reader->values).data
                                : view(reader, reader->verified, reader->records.len).text;
-    if (!segment_verify(reader->id, bytes_of(reader->line, reader->line_bytes), payload)) {
+    uint64_t seed = seed_with(reader->id, buf_bytes(&reader->frame_deps));
+    if (!segment_verify(seed, bytes_of(reader->line, reader->line_bytes), payload)) {
         reader->error = "a frame is damaged, or belongs to another stream";
     } else if (reader->kind == REPL_FRAME_BLOCK) {
         reader->on_block(reader->ctx, reader->block_offset, reader->block_end, reader->block);
@@ -219,7 +247,8 @@ struct buf_span repl_frames_records(const struct repl_frame_reader *reader) {
 }
 
 size_t repl_frames_buffered_bytes(const struct repl_frame_reader *reader) {
-    return buf_size(&reader->records) - reader->taken_size + reader->value_bytes;
+    return buf_size(&reader->records) - reader->taken_size + reader->value_bytes +
+           repl_deps_get_all(&reader->deps).len;
 }
 
 /* Records that fill most of the buffer leave with it, and the rest is copied instead. */

@@ -8,6 +8,7 @@
  * store. Owner: one thread at a time. */
 #pragma once
 
+#include "cluster/replication/repl_deps.h"
 #include "core/base/buf_ref.h"
 #include "core/base/dynarray.h"
 #include "persist/aof/segment.h"
@@ -26,11 +27,14 @@ struct repl_frame_writer {
     uint64_t seq, block_seq; /* of the last frames */
 };
 
-/* Appends the frames of whole records. It copies their text, and shares their large values. */
-void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, struct buf *to);
+/* Appends the frames of whole records. It copies their text and their dependencies, which may be empty, and shares
+ * their large values. */
+void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, struct bytes deps,
+                     struct buf *to);
 
 /* Like repl_frames_put, but leaves out the text of the records. The caller sends that next. */
-void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span records, struct buf *to);
+void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span records, struct bytes deps,
+                          struct buf *to);
 
 /* Appends frames with a copy of the part of a snapshot that begins at `offset`, in a block that ends at `block_end`.
  * They must precede all records. */
@@ -47,6 +51,7 @@ struct repl_frame_reader {
     /* Optional. Takes 1 to REPL_BLOCK_BYTES_MAX verified bytes of a block. Without it, a block is an error. */
     void (*on_block)(void *ctx, uint64_t offset, uint64_t block_end, struct buf data);
     void *ctx;
+    struct repl_deps_list deps; /* of the verified frames; the owner drops them */
 
     /* Private. */
     uint64_t seq, block_seq;
@@ -63,7 +68,10 @@ struct repl_frame_reader {
     char line[SEGMENT_LINE_MAX];
     size_t line_bytes;
     bool has_line;
-    uint64_t missing_bytes; /* of the payload after the line */
+    uint64_t missing_bytes;  /* after the line */
+    struct buf frame_deps;   /* of the current frame */
+    size_t frame_deps_bytes; /* the length that its line announces for them */
+    uint64_t position;       /* the length of the text of all verified frames */
 };
 
 void repl_frames_deinit(struct repl_frame_reader *reader);
@@ -74,7 +82,7 @@ void repl_frames_feed(struct repl_frame_reader *reader, struct bytes data);
 /* A view of the records of complete frames that have not been taken. */
 struct buf_span repl_frames_records(const struct repl_frame_reader *reader);
 
-/* The number of bytes that have not been taken, including large values and incomplete frames. */
+/* The number of bytes that have not been taken, including large values, dependencies and incomplete frames. */
 size_t repl_frames_buffered_bytes(const struct repl_frame_reader *reader);
 
 /* Gives the first `bytes` of the records' text, with the large values in it. */

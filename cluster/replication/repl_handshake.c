@@ -77,8 +77,10 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     snprintf(names, sizeof names, "names-%u", (unsigned)options->names_digest);
     if (options->names_digest != 0)
         put_option(h, "capa", names);
-    if (options->streams != REPL_STREAMS_UNUSED)
+    if (options->streams != REPL_STREAMS_UNUSED) {
         put_option(h, "capa", REPL_STREAMS_CAPABILITY);
+        put_option(h, "capa", REPL_DEPS_CAPABILITY);
+    }
     if (options->keeps_data)
         put_option(h, "capa", REPL_KEEPS_DATA_CAPABILITY);
     if (options->has_moved)

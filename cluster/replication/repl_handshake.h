@@ -38,6 +38,9 @@ enum repl_handshake_state {
  * servers that differ in it use the standard stream, and so never misread each other during an upgrade. */
 #define REPL_STREAMS_CAPABILITY "shard-streams-4"
 
+/* Follows that capability. Only then do the frames have dependencies (repl_deps.h). */
+#define REPL_DEPS_CAPABILITY "stream-dependencies"
+
 /* The reply to PSYNC for a replica with `keeps_data`. The replica recognises it, so its text must stay. */
 #define REPL_MAKES_WAY_ERROR "NOMASTERLINK This primary has restarted empty, and waits for a failover"
 

@@ -26,10 +26,9 @@
  *   2 records  the stream's index and seed, the position of the records, a position before which none is needed, and
  *              strings: text, then pairs of a large value and text
  *   3 round    the ENDS after the rounds of its transaction; it follows the first participant's `b` frame
- *   4 prefix   ENDS up to which the streams are settled if they reach a second ENDS, which is omitted if it is equal
+ *   4 records  like 2, but the first string has entries of a list of dependencies (repl_deps.h)
  *
- *   FLAGS   1: it replaces all earlier link frames; 2: the shard streams have all writes after those of the link;
- *           4: there are prefix frames
+ *   FLAGS   1: it replaces all earlier link frames; 2: the shard streams have all writes after those of the link
  *   NAMES   32 bits each: whose command names the link has (0 the original ones, 1 Basalt's, 2 a stock primary's), and
  *           the digest of this server's new names
  *   OFFSET  all is applied up to here, where DB is selected. ID is zeros if the AOF may lack some of that.
@@ -44,8 +43,7 @@
  * A stream's records frames are in the segment with its index modulo the shard count. With unapplied writes, the
  * server continues from ID and OFFSET, but takes a new ID if anything was applied after the last link frame.
  *
- * Each host may have left records in its socket, so with flag 4 the records count only as far as the prefix frames
- * show that they are settled (repl_cut.h).
+ * Each host may have left records in its socket, so the records count only as far as their dependencies are met.
  *
  * No input frames are appended during a disk error. Recovery truncates those that follow a dropped transaction, so a
  * second crash loses them if it comes before the start has appended them again. A promotion is one more link, whose
@@ -57,6 +55,7 @@
 #include "cluster/replication/repl_received.h"
 
 #include "cluster/replication/repl_cut.h"
+#include "cluster/replication/repl_deps.h"
 #include "cluster/replication/repl_merge.h"
 #include "cluster/replication/repl_stream.h"
 #include "core/base/buf_ref_range.h"
@@ -65,7 +64,12 @@
 #include "core/base/pack.h"
 #include "core/command/command.h"
 
-enum input_frame_kind { INPUT_FRAME_LINK = 1, INPUT_FRAME_RECORDS, INPUT_FRAME_ROUND, INPUT_FRAME_PREFIX };
+enum input_frame_kind {
+    INPUT_FRAME_LINK = 1,
+    INPUT_FRAME_RECORDS,
+    INPUT_FRAME_ROUND,
+    INPUT_FRAME_DEPENDENT_RECORDS
+};
 
 /* ---- writing ---- */
 
@@ -90,11 +94,13 @@ void repl_received_put_link(struct buf *to, const struct repl_received_link *lin
     buf_put_bytes(to, input);
 }
 
-void repl_received_put_records(struct buf *to, const struct repl_received_records *head,
+void repl_received_put_records(struct buf *to, const struct repl_received_records *head, struct bytes deps,
                                struct buf_span records) {
     const char *from = records.text.ptr;
-    pack_put_u64(to, INPUT_FRAME_RECORDS);
+    pack_put_u64(to, deps.len != 0 ? INPUT_FRAME_DEPENDENT_RECORDS : INPUT_FRAME_RECORDS);
     buf_put(to, head, sizeof *head);
+    if (deps.len != 0)
+        put_sized(to, deps);
     for (struct buf_ref_range r = buf_ref_range_of(records); r.first != r.end; r.first++) {
         const char *at = records.source->ptr + r.first->at;
         put_sized(to, bytes_of(from, (size_t)(at - from)));
@@ -109,14 +115,6 @@ void repl_received_put_round(struct buf *to, const struct repl_received_ends *en
     put_ends(to, ends);
 }
 
-void repl_received_put_prefix(struct buf *to, const struct repl_received_prefix *prefix) {
-    const struct repl_received_ends *settled = &prefix->settled, *needed = &prefix->needed;
-    pack_put_u64(to, INPUT_FRAME_PREFIX);
-    put_ends(to, settled);
-    if (memcmp(settled->bytes, needed->bytes, settled->count * sizeof *settled->bytes) != 0)
-        put_ends(to, needed);
-}
-
 /* ---- collecting the input frames ---- */
 
 /* What the input frames hold of one shard stream. Positions are those of repl_received_ends. */
@@ -124,6 +122,7 @@ struct logged_stream {
     uint64_t id;
     uint64_t start, applied_bytes;
     struct buf records; /* from `start` on */
+    struct repl_deps_list deps;
 };
 
 struct logged_segment {
@@ -141,7 +140,6 @@ struct repl_received {
     struct buf earlier; /* the unapplied writes that `input` may bring again */
     struct buf input;   /* the link's commands from `input_start` on */
     int64_t input_start;
-    struct buf prefixes; /* both ENDS of the prefix frames that may lie beyond `ends` */
     struct logged_stream streams[SHARDS_MAX];
     struct logged_segment segments[SHARDS_MAX];
 };
@@ -153,11 +151,12 @@ struct repl_received *repl_received_new(void) {
 void repl_received_free(struct repl_received *received) {
     if (received == NULL)
         return;
-    for (unsigned i = 0; i < SHARDS_MAX; i++)
+    for (unsigned i = 0; i < SHARDS_MAX; i++) {
         buf_deinit(&received->streams[i].records);
+        repl_deps_list_deinit(&received->streams[i].deps);
+    }
     buf_deinit(&received->earlier);
     buf_deinit(&received->input);
-    buf_deinit(&received->prefixes);
     mem_free(received);
 }
 
@@ -171,44 +170,6 @@ static bool take_ends(struct pack_reader *in, struct repl_received_ends *ends) {
     ends->count = pack_take_up_to(in, SHARDS_MAX);
     take_fixed(in, ends->bytes, ends->count * sizeof *ends->bytes);
     return !in->has_failed;
-}
-
-static bool add_prefix(struct repl_received *r, const struct repl_received_frame *frame,
-                       struct pack_reader in) {
-    struct repl_received_ends settled;
-    if (frame->shard != 0 || !take_ends(&in, &settled)) /* I3 */
-        return false;
-    struct repl_received_ends needed = settled;
-    if ((in.rest.len != 0 && !take_ends(&in, &needed)) || needed.id != settled.id ||
-        needed.count != settled.count)
-        return false;
-    put_ends(&r->prefixes, &settled);
-    put_ends(&r->prefixes, &needed);
-    return true;
-}
-
-static bool take_prefix(struct pack_reader *in, struct repl_received_prefix *prefix) {
-    return in->rest.len != 0 && take_ends(in, &prefix->settled) && take_ends(in, &prefix->needed);
-}
-
-/* True if `prefix` is of the same streams as `ends`, and further in one of them. */
-static bool is_beyond(const struct repl_received_ends *prefix, const struct repl_received_ends *ends) {
-    if (prefix->id != ends->id || prefix->count != ends->count)
-        return false;
-    for (unsigned i = 0; i < ends->count; i++)
-        if (prefix->bytes[i] > ends->bytes[i])
-            return true;
-    return false;
-}
-
-static void forget_applied_prefixes(struct repl_received *r) {
-    struct pack_reader in = {.rest = buf_bytes(&r->prefixes)};
-    struct repl_received_prefix prefix;
-    size_t applied = 0;
-    while (take_prefix(&in, &prefix) && !is_beyond(&prefix.settled, &r->ends))
-        applied = r->prefixes.len - in.rest.len;
-    if (applied != 0)
-        buf_consume(&r->prefixes, applied);
 }
 
 static bool add_link(struct repl_received *r, const struct repl_received_frame *frame,
@@ -242,7 +203,6 @@ static bool add_link(struct repl_received *r, const struct repl_received_frame *
     }
     r->link = link;
     r->ends = ends;
-    forget_applied_prefixes(r);
     r->placement = *frame->placement;
     return true;
 }
@@ -265,9 +225,10 @@ static bool take_records(struct pack_reader in, struct buf *records) {
 }
 
 static bool add_records(struct repl_received *r, const struct repl_received_frame *frame,
-                        struct pack_reader in) {
+                        struct pack_reader in, bool has_deps) {
     struct repl_received_records head;
     take_fixed(&in, &head, sizeof head);
+    struct bytes deps = pack_take_bytes(&in, has_deps ? pack_take_u64(&in) : 0);
     if (in.has_failed || head.index >= SHARDS_MAX ||
         head.index % frame->placement->shard_count != frame->shard || /* I3 */
         head.applied_bytes > head.position || head.position > INT64_MAX)
@@ -275,9 +236,11 @@ static bool add_records(struct repl_received *r, const struct repl_received_fram
     struct logged_stream *stream = &r->streams[head.index];
     bool continues = head.id == stream->id && head.position == stream->start + stream->records.len;
     if (!frame->is_kept)
-        return !continues || take_records(in, &stream->records);
+        return !continues ||
+               (repl_deps_add_entries(&stream->deps, deps) && take_records(in, &stream->records));
     if (!continues) {
         buf_deinit(&stream->records);
+        repl_deps_list_deinit(&stream->deps);
         *stream = (struct logged_stream){.id = head.id, .start = head.position};
     }
     stream->applied_bytes = MAX_OF(head.applied_bytes, stream->start);
@@ -285,7 +248,8 @@ static bool add_records(struct repl_received *r, const struct repl_received_fram
         buf_ref_consume(&stream->records, stream->applied_bytes - stream->start);
         stream->start = stream->applied_bytes;
     }
-    return take_records(in, &stream->records);
+    repl_deps_drop(&stream->deps, stream->applied_bytes);
+    return repl_deps_add_entries(&stream->deps, deps) && take_records(in, &stream->records);
 }
 
 bool repl_received_add(struct repl_received *received, const struct repl_received_frame *frame) {
@@ -299,9 +263,9 @@ bool repl_received_add(struct repl_received *received, const struct repl_receive
     bool is_valid = false;
     switch (kind) {
     case INPUT_FRAME_LINK: is_valid = add_link(received, frame, in); break;
-    case INPUT_FRAME_RECORDS: is_valid = add_records(received, frame, in); break;
+    case INPUT_FRAME_RECORDS: is_valid = add_records(received, frame, in, false); break;
     case INPUT_FRAME_ROUND: is_valid = !frame->is_kept || take_ends(&in, &segment->round); break;
-    case INPUT_FRAME_PREFIX: is_valid = add_prefix(received, frame, in); break;
+    case INPUT_FRAME_DEPENDENT_RECORDS: is_valid = add_records(received, frame, in, true); break;
     default: break;
     }
     segment->is_malformed |= !is_valid;
@@ -413,27 +377,10 @@ static bool pass_rounds(struct repl_received *r) {
     return has_rounds;
 }
 
-/* Cuts the records, which begin at `start`, at the furthest prefix that they all reach. */
-static void cut_to_prefix(const struct repl_received *r, const struct repl_received_ends *start,
-                          struct buf_span *records) {
-    struct repl_received_prefix prefix;
-    struct repl_received_ends reach = *start;
-    uint64_t bytes[SHARDS_MAX] = {};
-    for (unsigned i = 0; i < start->count; i++)
-        reach.bytes[i] += records[i].text.len;
-    for (struct pack_reader in = {.rest = buf_bytes(&r->prefixes)}; take_prefix(&in, &prefix);) {
-        if (!is_beyond(&prefix.settled, start) || is_beyond(&prefix.settled, &reach) ||
-            is_beyond(&prefix.needed, &reach))
-            continue;
-        for (unsigned i = 0; i < start->count; i++)
-            bytes[i] = MAX_OF(prefix.settled.bytes[i], start->bytes[i] + bytes[i]) - start->bytes[i];
-    }
-    repl_cut_to_prefix(records, (unsigned)start->count, bytes);
-}
-
 static void copy_streams(const struct repl_received *r, const struct engine *engine, struct buf *out) {
     size_t first = out->len;
     struct buf_span records[SHARDS_MAX];
+    struct bytes deps[SHARDS_MAX];
     struct repl_received_ends start = r->ends;
     unsigned count = (unsigned)r->ends.count;
     for (unsigned i = 0; i < count; i++) {
@@ -444,9 +391,9 @@ static void copy_streams(const struct repl_received *r, const struct engine *eng
         uint64_t at = start.bytes[i] - stream->start;
         bool has_records = is_of_link && at < stream->records.len;
         records[i] = has_records ? buf_span_from(&stream->records, at) : buf_span_plain(BYTES_LIT(""));
+        deps[i] = repl_deps_get_all(&stream->deps);
     }
-    if (r->link.flags & REPL_RECEIVED_HAS_PREFIXES)
-        cut_to_prefix(r, &start, records);
+    repl_cut_to_prefix(records, count, start.bytes, deps);
     repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
     repl_stream_translate(engine, r->link.writer, out, first);

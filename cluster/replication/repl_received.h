@@ -1,11 +1,11 @@
 /* repl_received.h: the frames in which a replica's AOF keeps what it has received.
  *
- * An *input frame* is of type SEGMENT_RECEIVED; repl_received.c has the layout. There are four kinds:
+ * An *input frame* is of type SEGMENT_RECEIVED; repl_received.c has the layout. There are three kinds:
  *
  *   link      in segment 0: how far the replica has confirmed the stream, and the commands that have arrived since
- *   records   in the segment of a shard stream's host: the records that have arrived on that stream
+ *   records   in the segment of a shard stream's host: the records that have arrived on that stream, and their
+ *             dependencies (repl_deps.h)
  *   round     inside the transaction that applies some rounds: where they end in each shard stream
- *   prefix    in segment 0: a point in the shard streams up to which they are settled (repl_cut.h)
  *
  * The commands of the link have consecutive *numbers*, and each segment records the highest that its shard has run. A
  * reader combines all this into the unapplied writes of the data that recovery has loaded. */
@@ -27,7 +27,6 @@ enum { REPL_RECEIVED_ID_CHARS = 40 };
 enum repl_received_flag {
     REPL_RECEIVED_REPLACES = 1 << 0,     /* earlier link frames no longer count */
     REPL_RECEIVED_STREAM_START = 1 << 1, /* the shard streams have all writes after those of the link */
-    REPL_RECEIVED_HAS_PREFIXES = 1 << 2, /* segment 0 has prefix frames */
 };
 
 /* The fixed part of a link frame. */
@@ -61,17 +60,11 @@ void repl_received_put_link(struct buf *to, const struct repl_received_link *lin
                             const struct repl_received_ends *ends, struct bytes unapplied,
                             struct bytes input);
 
-void repl_received_put_records(struct buf *to, const struct repl_received_records *head,
+/* `deps` has the entries of the stream's repl_deps_list that earlier frames lack. */
+void repl_received_put_records(struct buf *to, const struct repl_received_records *head, struct bytes deps,
                                struct buf_span records);
 
 void repl_received_put_round(struct buf *to, const struct repl_received_ends *ends);
-
-/* The records up to `settled` are settled if the streams reach `needed`. */
-struct repl_received_prefix {
-    struct repl_received_ends settled, needed;
-};
-
-void repl_received_put_prefix(struct buf *to, const struct repl_received_prefix *prefix);
 
 /* ---- reading ---- */
 

@@ -51,7 +51,6 @@ void repl_stream_feed(struct repl_stream *s, struct bytes data) {
             buf_clear(&s->input, INPUT_KEEP_BYTES);
     }
     buf_put_bytes(&s->input, data);
-    s->fed_bytes += data.len;
     s->is_starved = false;
 }
 
@@ -138,18 +137,6 @@ struct bytes repl_stream_take_command(struct resp_parser *parser, struct bytes *
     struct bytes command = bytes_of(rest->ptr, used);
     *rest = bytes_of(rest->ptr + used, rest->len - used);
     return command;
-}
-
-bool repl_stream_take_descriptor(struct bytes *rest, unsigned stream_count,
-                                 struct repl_descriptor *descriptor_out) {
-    struct resp_parser parser;
-    bool is_found = false;
-    resp_parser_init(&parser);
-    while (!is_found && repl_stream_take_command(&parser, rest).len != 0)
-        is_found = repl_descriptor_matches(parser.argc, parser.argv) &&
-                   repl_descriptor_parse(parser.argc, parser.argv, stream_count, descriptor_out);
-    resp_parser_deinit(&parser);
-    return is_found;
 }
 
 struct repl_walk repl_stream_walk(struct bytes commands, int64_t db) {

@@ -13,7 +13,6 @@
 #include "net/conn.h"
 
 struct engine;
-struct repl_descriptor;
 
 enum repl_command_kind {
     REPL_COMMAND_PLAIN,
@@ -28,7 +27,6 @@ struct repl_stream {
     bool is_corrupt;             /* the unread input is not a RESP array */
     bool is_ack_due;             /* a GETACK has been reached; the owner clears it */
     char error[REPL_ERROR_SIZE]; /* not empty: a command has failed, and nothing more is confirmed */
-    uint64_t fed_bytes;          /* by repl_stream_feed, in total */
     /* Optional. Gets the description of a failed command; true confirms it all the same. */
     bool (*may_skip)(void *ctx, const char *failure);
     void *ctx;
@@ -95,10 +93,6 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s);
 
 /* Moves the first command of `rest` to `parser`, and returns its bytes; none if it is incomplete or malformed. */
 struct bytes repl_stream_take_command(struct resp_parser *parser, struct bytes *rest);
-
-/* Consumes the whole commands of `rest` through the next valid descriptor. Returns false if there is none. */
-bool repl_stream_take_descriptor(struct bytes *rest, unsigned stream_count,
-                                 struct repl_descriptor *descriptor_out);
 
 /* Reads the commands of a standard stream in memory. Unless it has reached the end, deinitialize `parser`. */
 struct repl_walk {

@@ -5,9 +5,7 @@ A client stores a job on shard 1, and then queues it on shard 2. No survivor may
 
 import contextlib
 import itertools
-import re
 import shutil
-import struct
 
 import pytest
 from support import stall
@@ -16,7 +14,7 @@ from support.replication import info
 from support.resp import encode
 from support.server import tool
 from support.stream_proxy import LINK, StreamProxy
-from support.wait import let_time_pass, wait_for_info, wait_until
+from support.wait import wait_for_info, wait_until
 
 SHARDS = 4
 AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
@@ -170,56 +168,61 @@ def test_a_replica_whose_stream_is_behind_keeps_a_prefix(new_server, event):
         assert keys_in(promote(replica)) == as_bytes(EARLY)
 
 
-def last_prefix(replica):
-    """How much of each stream the last prefix frame calls settled (cluster/replication/repl_received.c)."""
-    frames = re.findall(rb"#r \w+ [36]8 [^\r]*\r\n\x04\0{7}(.{48})", segment(replica, 0).read_bytes(), re.DOTALL)
-    return struct.unpack("<6Q", frames[-1])[2:] if frames else (0,) * SHARDS
-
-
 def restart_as_primary(replica):
     replica.kill()
     return replica.start(args={"replicaof": ["no", "one"]}).client()
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
-def test_a_replica_whose_primary_falls_silent_keeps_all_across_a_crash(new_server):
-    """No descriptor says that the streams are whole, so the replica's AOF must note what has arrived."""
+def test_a_replica_keeps_across_a_crash_all_that_it_has_received_without_a_gap(new_server):
+    """No descriptor arrives, no tick passes, and two streams stay idle."""
     primary = new_server(shards=SHARDS, args=REPLICATION)
     client = primary.client()
     with contextlib.closing(StreamProxy(primary.port)) as proxy:
-        replica = follow(new_server, primary, proxy.port, hz=100)
+        replica = follow(new_server, primary, proxy.port, hz=1)
         proxy.edits[LINK] = lambda _: b""
-        assert client(*STORE) == 1
-        wait_until(lambda: last_prefix(replica)[1] != 0)
-        assert keys_in(restart_as_primary(replica)) == as_bytes(EARLY, JOB)
+        assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
+        wait_until(lambda: has_logged(replica, b"state") and has_logged(replica, b"queued"))
+        assert keys_in(restart_as_primary(replica)) == as_bytes(EARLY, JOB, QUEUE)
 
 
-def test_a_replica_keeps_steady_writes_across_a_crash_while_a_slow_command_stops_the_rounds(new_server):
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.parametrize("event", ["promotion", "crash", "rewrite and crash"])
+@pytest.mark.parametrize("cause", ["link", "slow command"])
+def test_a_replica_without_descriptors_keeps_exactly_the_writes_before_a_missing_one(new_server, cause, event):
     primary = new_server(shards=SHARDS, args=REPLICATION | stall.ARGS)
     client, reader = client_on(primary, 2), client_on(primary, 2)
-    replica = follow(new_server, primary)
-    with stall.stalled(primary, 3):
-        reader.send("GET", OTHER)  # or the rounds would skip that shard
-        assert client(*STORE) == 1
-        wait_until(lambda: client("INCR", QUEUE) and last_prefix(replica)[1] != 0)
-        replica.process.kill()
-        primary.process.kill()
-    primary.kill()
-    assert restart_as_primary(replica)("HGET", JOB, "state") == b"new"
+    first, second = keys_of(2, SHARDS, 3)[1:]
+    with contextlib.closing(StreamProxy(primary.port)) as proxy, contextlib.ExitStack() as stack:
+        replica = follow(new_server, primary, proxy.port)
+        proxy.link_port = None  # no new link
+        proxy.edits[1] = lambda _: b""
+        if cause == "link":
+            proxy.edits[LINK] = lambda _: b""
+        else:
+            stack.enter_context(stall.stalled(primary, 3))
+            reader.send("GET", OTHER)  # or the rounds would skip that shard
+            stall.settle(client)
+        assert [client("SET", first, 1), client(*STORE), client("SET", second, "queued")] == ["OK", 1, "OK"]
+        wait_until(lambda: has_logged(replica, b"queued"))
+        if event == "rewrite and crash":
+            assert "started" in replica.client()("BGREWRITEAOF")
+            wait_for_info(replica.client(), "persistence", "aof_rewrite_in_progress", "0")
+        survivor = promote(replica) if event == "promotion" else restart_as_primary(replica)
+        assert keys_in(survivor) == as_bytes(EARLY, first)
 
 
-def test_a_stream_that_a_busy_shard_has_not_read_does_not_count_as_silent(new_server):
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
+def test_a_crashed_replica_drops_what_follows_a_write_that_a_busy_shard_has_not_read(new_server):
     """The replica's shard 1 reads the job's stream, and shard 0 the queue's."""
     primary = new_server(shards=SHARDS, args=REPLICATION)
     client = primary.client()
     with contextlib.closing(StreamProxy(primary.port)) as proxy:
-        replica = follow(new_server, primary, proxy.port, hz=100, **stall.ARGS)
+        replica = follow(new_server, primary, proxy.port, **stall.ARGS)
         proxy.edits[LINK] = lambda _: b""
-        let_time_pass(0.1, "once no round is recent, each shard reads its streams at once")
         with stall.stalled(replica, 1):
             assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
             wait_until(lambda: has_logged(replica, b"queued"))
-            let_time_pass(0.1, "ten ticks, none of which may call the queue's stream settled")
             replica.process.kill()
         assert keys_in(restart_as_primary(replica)) == as_bytes(EARLY)
 

@@ -68,7 +68,7 @@ static void check_frames(struct bytes input) {
     if (input.len % 2 != 0 && input.len <= REPL_BLOCK_BYTES_MAX)
         repl_frames_put_blocks(&writer, input.len, 2 * input.len, input, &frames);
     else
-        repl_frames_put(&writer, buf_span_all(&records), &frames);
+        repl_frames_put(&writer, buf_span_all(&records), bytes_of(input.ptr, input.len % 8), &frames);
     put_expanded(&wire, buf_span_all(&frames));
     buf_deinit(&frames);
     buf_deinit(&records);

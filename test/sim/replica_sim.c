@@ -284,7 +284,7 @@ static void fail_over(struct run *run) {
         first = &run->other;
         second = &h->replica;
     }
-    promote(run, first, is_complete ? LEDGER_ACKNOWLEDGED : LEDGER_WHOLE);
+    promote(run, first, is_complete ? LEDGER_ACKNOWLEDGED : LEDGER_SEEN_PREFIX);
     if (second->is_up && !h->has_failed)
         follow(run, second, first);
 }

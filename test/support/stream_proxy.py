@@ -58,7 +58,9 @@ class StreamProxy:
         with primary.makefile("rb") as file:
             while data := file.read1(65536) if name == LINK else file.readline():
                 if name != LINK and data.startswith((b"#e ", b"#t ")):
-                    data += file.read(int(data.split()[2], 16))
+                    fields = data.split()
+                    has_dependencies = fields[0] == b"#e" and len(fields) == 6
+                    data += file.read(int(fields[2], 16) + (int(fields[4], 16) if has_dependencies else 0))
                 replica.sendall(self.edits.get(name, bytes)(data))
 
     def edit_once(self, name, edit):

@@ -32,6 +32,8 @@
  *   I5  A snapshot's blocks precede the sender's records, so a replica that has no room for records still gets the
  *       whole snapshot. Until they are sent, the sender's output has nothing else.
  *   I6  The pieces of a block follow each other, so a replica can decode a stream as it arrives.
+ *   I7  A sender's element of `positions` has one writer, which stores it after the send and before COMMIT_STREAMS
+ *       rises. It includes what a full or broken socket has not taken, so that nothing survives without that.
  *
  * The primary holds new writes twice until the replica has loaded its snapshot: in the backlog, and in the senders.
  *
@@ -106,6 +108,12 @@ static void offer(struct exec *x, struct repl_link *link) {
     char text[2 * REPL_TOKEN_SIZE];
     int length = snprintf(text, sizeof text, "OK shard-streams %u %s", count, set->token);
     resp_simple(x->out, bytes_of(text, (size_t)length));
+}
+
+static void grant_deps(struct exec *x, const struct repl_link *link) {
+    if (link->senders != NULL)
+        link->senders->has_deps = true;
+    resp_ok(x->out);
 }
 
 static void confirm(struct exec *x, struct repl_link *link) {
@@ -185,6 +193,9 @@ bool repl_sender_command(struct exec *x, struct repl_link *link) {
     if (x->argc == 3 && bytes_is_word(x->argv[1], "capa") &&
         bytes_is_word(x->argv[2], REPL_STREAMS_CAPABILITY))
         offer(x, link);
+    else if (x->argc == 3 && bytes_is_word(x->argv[1], "capa") &&
+             bytes_is_word(x->argv[2], REPL_DEPS_CAPABILITY))
+        grant_deps(x, link);
     else if (x->argc == 3 && bytes_is_word(x->argv[1], "shard-streams"))
         confirm(x, link);
     else if (x->argc == 5 && bytes_is_word(x->argv[1], "stream") && bytes_is_word(x->argv[3], "index"))
@@ -227,6 +238,7 @@ struct repl_senders *repl_sender_take(struct repl_link *link) {
 void repl_sender__adopt(struct shard *shard, struct repl_senders *senders) {
     struct repl_sender *sender = &senders->senders[shard->index];
     sender->phase = senders->first_phase;
+    repl_deps_writer_init(&sender->deps, senders->count);
     link_push_back(&shard->as_primary->senders, &sender->link);
 }
 
@@ -307,9 +319,10 @@ static void send_some(struct shard *shard, struct repl_sender *sender) {
 }
 
 /* A long text goes to the socket without a copy, as far as the socket takes it. A failure shows in the next send. */
-static void put_long_text(struct shard *shard, struct repl_sender *sender, struct buf_span records) {
+static void put_long_text(struct shard *shard, struct repl_sender *sender, struct buf_span records,
+                          struct bytes deps) {
     size_t sent = 0;
-    repl_frames_put_head(&sender->frames, records, &sender->out);
+    repl_frames_put_head(&sender->frames, records, deps, &sender->out);
     send_some(shard, sender);
     if (sender->socket == NULL)
         return;
@@ -318,14 +331,40 @@ static void put_long_text(struct shard *shard, struct repl_sender *sender, struc
     buf_put(&sender->out, records.text.ptr + sent, records.text.len - sent);
 }
 
+/* Returns the dependencies of a frame of round `number` that is made now. */
+static struct bytes find_deps(const struct shard *shard, struct repl_sender *sender, uint64_t number,
+                              char room[static REPL_DEPS_BYTES_MAX]) {
+    const struct repl_senders *set = sender->set;
+    uint64_t positions[SHARDS_MAX];
+    if (!set->has_deps)
+        return BYTES_NONE;
+    for (unsigned i = 0, count = set->count; i < count; i++)
+        positions[i] = atomic_load_explicit(&set->positions[i], memory_order_acquire);
+    positions[shard->index] = 0;
+    return repl_deps_encode(&sender->deps, number, positions, room);
+}
+
+/* I7 */
+static void publish_position(const struct shard *shard, struct repl_sender *sender) {
+    if (sender->position == sender->published_position)
+        return;
+    sender->published_position = sender->position;
+    atomic_store_explicit(&sender->set->positions[shard->index], sender->position, memory_order_release);
+}
+
 void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span records) {
+    char room[REPL_DEPS_BYTES_MAX];
     LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
-        if (sender->socket == NULL || number <= sender->set->first_round)
+        if (number <= sender->set->first_round)
             continue;
+        sender->position += records.text.len; /* I7 */
+        if (sender->socket == NULL)
+            continue;
+        struct bytes deps = find_deps(shard, sender, number, room);
         if (sender->phase == SENDER_RECORDS && records.text.len >= LONG_TEXT_BYTES)
-            put_long_text(shard, sender, records);
+            put_long_text(shard, sender, records, deps);
         else
-            repl_frames_put(&sender->frames, records,
+            repl_frames_put(&sender->frames, records, deps,
                             sender->phase == SENDER_RECORDS ? &sender->out : &sender->held);
     }
 }
@@ -335,6 +374,7 @@ bool repl_sender__send(struct shard *shard) {
     LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
         if (!is_sent(sender))
             send_some(shard, sender);
+        publish_position(shard, sender);
         is_all_sent &= is_sent(sender) && sender->phase != SENDER_ENDING;
     }
     return is_all_sent;
@@ -493,6 +533,7 @@ void repl_sender_run(struct shard *shard) {
         if (LIKELY(!sender->is_closed))
             continue;
         link_remove(&sender->link);
+        repl_deps_writer_deinit(&sender->deps);
         sender->message.run = on_sender_closed;
         shard_send(shard, 0, &sender->message);
     }

@@ -25,7 +25,9 @@ struct repl_sender {
     struct repl_senders *set;
     struct io_sender *socket; /* NULL: not connected yet, or broken */
     struct repl_frame_writer frames;
-    struct out_queue waiting; /* blocks of output that precede `out` */
+    struct repl_deps_writer deps;
+    uint64_t position, published_position; /* as in repl_deps.h */
+    struct out_queue waiting;              /* blocks of output that precede `out` */
     struct buf out;
     size_t reported_bytes;
     bool is_closed;
@@ -43,6 +45,7 @@ struct repl_senders {
     unsigned count;
     unsigned open_count; /* connected; after the start: not closed */
     enum repl_streams_use use;
+    bool has_deps;        /* the replica has asked for them */
     uint64_t first_round; /* the senders carry the rounds after this one; 0: not started */
     int64_t first_offset; /* where that round has ended; -1: not known yet */
     enum sender_phase first_phase;
@@ -50,6 +53,7 @@ struct repl_senders {
     alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
     atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */
     _Atomic(const char *) fault;
+    alignas(CACHE_LINE_BYTES) _Atomic uint64_t positions[SHARDS_MAX]; /* published by each sender */
     struct repl_sender senders[];
 };
 

@@ -325,22 +325,6 @@ static void free_streams(struct replica *replica) {
     replica->streams = NULL;
 }
 
-/* Adds the parts of the described rounds to `bytes`. Returns false at the first that a stream has only in part. */
-static bool find_whole_rounds(const struct replica *replica, const struct buf_span *records,
-                              uint64_t *bytes) {
-    struct bytes unread = repl_stream_unread(&replica->stream);
-    struct repl_descriptor descriptor;
-    while (repl_stream_take_descriptor(&unread, replica->streams->count, &descriptor)) {
-        const struct repl_descriptor_part *parts = descriptor.parts;
-        for (unsigned i = 0; i < descriptor.count; i++)
-            if (parts[i].bytes > records[parts[i].stream].text.len - bytes[parts[i].stream])
-                return false;
-        for (unsigned i = 0; i < descriptor.count; i++)
-            bytes[parts[i].stream] += parts[i].bytes;
-    }
-    return true;
-}
-
 /* Rounds that were merged into the link's input come first, as far as they have not been applied. */
 static void copy_from_streams(const struct server *server, struct buf *out) {
     const struct replica *replica = server->repl.replica;
@@ -349,14 +333,15 @@ static void copy_from_streams(const struct server *server, struct buf *out) {
     if (offset < replica->merged_end)
         repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
     struct buf_span records[SHARDS_MAX];
-    bool has_bad_frame = false;
+    struct bytes deps[SHARDS_MAX];
+    uint64_t starts[SHARDS_MAX];
     for (unsigned i = 0; i < count; i++) {
-        records[i] = repl_frames_records(&replica->streams->items[i].frames);
-        has_bad_frame |= replica->streams->items[i].frames.error != NULL;
+        const struct replica_stream *stream = &replica->streams->items[i];
+        records[i] = repl_frames_records(&stream->frames);
+        deps[i] = repl_deps_get_all(&stream->frames.deps);
+        starts[i] = stream->taken_bytes;
     }
-    uint64_t whole_bytes[SHARDS_MAX] = {};
-    if (!find_whole_rounds(replica, records, whole_bytes) || has_bad_frame)
-        repl_cut_to_prefix(records, count, whole_bytes);
+    repl_cut_to_prefix(records, count, starts, deps);
     repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
 }

@@ -14,11 +14,6 @@
  *   I4  What has run before the AOF was opened has no APPLIED and no round frame, so recovery would run it again. A new
  *       AOF therefore gets its first link frame only when nothing is in flight. Routing waits meanwhile.
  *
- * The hosts read their sockets independently, so after a crash one stream may have a write and another lack an earlier
- * one. Shard 0 therefore appends the points up to which the streams are settled (repl_cut.h): the ends of the described
- * rounds, and what had arrived by the last tick once every host has emptied its sockets again. The latter matters when
- * the primary has vanished, or a slow command stops its rounds.
- *
  * A replica appends nothing while one of its own clients runs a long command. As with Redis, a crash loses what still
  * waits in the socket or in the primary's output buffer. */
 #include "shards/replication/replica/replica_log.h"
@@ -28,7 +23,6 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_policy.h"
-#include "shards/replication/replica/replica_rounds.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/request/gate/gate.h"
@@ -47,7 +41,7 @@ static uint64_t append_input_frame(struct shard *shard) {
 
 /* ---- shard streams ---- */
 
-static void append_records(struct shard *shard, const struct replica_stream *stream, uint64_t position,
+static void append_records(struct shard *shard, struct replica_stream *stream, uint64_t position,
                            struct buf_span records) {
     struct repl_received_records head = {.index = stream->index,
                                          .id = stream->frames.id,
@@ -55,7 +49,8 @@ static void append_records(struct shard *shard, const struct replica_stream *str
                                          .applied_bytes = stream->taken_bytes - stream->last_taken.len};
     if (records.text.len == 0)
         return;
-    repl_received_put_records(&shard->as_replica->input_frame, &head, records);
+    repl_received_put_records(&shard->as_replica->input_frame, &head, repl_deps_get_new(&stream->frames.deps),
+                              records);
     (void)append_input_frame(shard);
 }
 
@@ -105,7 +100,7 @@ void replica_log__end_link(struct shard *shard) {
     atomic_fetch_add(&follower->first_number, replica->conn->order.next +
                                                   repl_stream_unapplied(&replica->stream).len +
                                                   2 * REPL_RECEIVED_NUMBER_GAP);
-    replica->log.ends.id = replica->log.ends.count = replica->log.described.count = 0;
+    replica->log.ends.id = replica->log.ends.count = 0;
 }
 
 /* I2 */
@@ -190,7 +185,7 @@ static void append_link(struct shard *shard, bool replaces, int64_t input_offset
     bool has_state = log->version.first_number != 0;
     must(!log->is_aof_new); /* I4 */
     struct repl_received_link link = {
-        .flags = REPL_RECEIVED_HAS_PREFIXES | (replaces ? REPL_RECEIVED_REPLACES : 0) |
+        .flags = (replaces ? REPL_RECEIVED_REPLACES : 0) |
                  (replica->has_stream_start ? REPL_RECEIVED_STREAM_START : 0),
         .writer = replica_policy__writer(replica),
         .names_digest = log->names_digest,
@@ -312,73 +307,6 @@ static void log_link(struct shard *shard) {
     update_stored(shard);
 }
 
-/* ---- prefixes of the shard streams ---- */
-
-static void append_prefix_frame(struct shard *shard) {
-    repl_received_put_prefix(&shard->as_replica->input_frame, &shard->server->repl.replica->log.prefix);
-    (void)append_input_frame(shard);
-}
-
-static void append_prefix(struct shard *shard, const struct repl_received_ends *settled,
-                          const struct repl_received_ends *needed) {
-    struct replica_log *log = &shard->server->repl.replica->log;
-    if (sum_of_ends(settled) <= sum_of_ends(&log->prefix.settled) || aof_is_failing(shard))
-        return;
-    log->prefix = (struct repl_received_prefix){*settled, *needed};
-    append_prefix_frame(shard);
-    repl_wake(shard); /* this iteration may have written the AOF already */
-}
-
-/* Reads the descriptors that have arrived since the last call, none of which has been routed. */
-static void note_descriptors(struct replica *replica) {
-    struct replica_log *log = &replica->log;
-    struct bytes unread = repl_stream_unread(&replica->stream);
-    size_t new_bytes = replica->stream.fed_bytes - log->described_input;
-    if (log->described.count == 0 || new_bytes > unread.len) {
-        log->described = log->arrived = log->prefix.settled = log->prefix.needed = log->ends;
-        replica_rounds__add_records(replica->rounds, &log->described);
-    } else {
-        unread = bytes_after(unread, unread.len - new_bytes);
-    }
-    struct repl_descriptor descriptor;
-    while (unread.len != 0 && repl_stream_take_descriptor(&unread, replica->streams->count, &descriptor))
-        for (unsigned i = 0; i < descriptor.count; i++)
-            log->described.bytes[descriptor.parts[i].stream] += descriptor.parts[i].bytes;
-    log->described_input = replica->stream.fed_bytes - unread.len;
-}
-
-/* At a tick. All that the primary has sent before the records of the last tick has arrived by now, unless a descriptor
- * says otherwise. A busy host does not read its sockets, so each must report again after that tick. */
-static void log_arrivals(struct shard *shard) {
-    struct replica *replica = shard->server->repl.replica;
-    struct replica_log *log = &replica->log;
-    struct replica_stream *streams = replica->streams->items;
-    struct repl_received_ends ends = log->described;
-    for (unsigned i = 0; i < ends.count; i++) {
-        uint64_t bytes = atomic_load_explicit(&streams[i].received_bytes, memory_order_relaxed);
-        if (bytes == UINT64_MAX || bytes < ends.bytes[i])
-            return;
-        ends.bytes[i] = bytes;
-    }
-    append_prefix(shard, &log->arrived, &ends);
-    log->arrived = ends;
-    if (sum_of_ends(&ends) <= sum_of_ends(&log->prefix.settled))
-        return;
-    for (unsigned i = 0; i < ends.count; i++)
-        atomic_store_explicit(&streams[i].received_bytes, UINT64_MAX, memory_order_relaxed);
-    repl_wake_shards(shard, (unsigned)ends.count);
-}
-
-static void log_prefixes(struct shard *shard, bool is_tick) {
-    struct replica *replica = shard->server->repl.replica;
-    if (!replica->has_stream_start || replica->log.ends.count == 0 || replica->fault != REPLICA_FAULT_NONE)
-        return;
-    note_descriptors(replica);
-    append_prefix(shard, &replica->log.described, &replica->log.described);
-    if (is_tick)
-        log_arrivals(shard);
-}
-
 /* ---- every shard ---- */
 
 void replica_log_run(struct shard *shard) {
@@ -388,12 +316,8 @@ void replica_log_run(struct shard *shard) {
         if (!aof_is_failing(shard)) /* or the records are logged when they are taken */
             log_stream(shard, stream);
     }
-    if (shard->index != 0)
-        return;
-    struct replica_log *log = &shard->server->repl.replica->log;
-    bool is_tick = log->is_position_due;
-    log_link(shard);
-    log_prefixes(shard, is_tick && !log->is_position_due);
+    if (shard->index == 0)
+        log_link(shard);
 }
 
 /* I3 */
@@ -403,6 +327,7 @@ static bool on_new_segment(struct shard *shard) {
         (void)aof_append_received(shard, buf_bytes(&local->round_frame));
     LINK_FOR_EACH (struct replica_stream, stream, &local->streams, link) {
         uint64_t position = stream->taken_bytes - stream->last_taken.len;
+        stream->frames.deps.returned = 0;
         append_records(shard, stream, position, buf_span_all(&stream->last_taken));
         stream->logged_bytes = 0;
         log_stream(shard, stream);
@@ -411,14 +336,10 @@ static bool on_new_segment(struct shard *shard) {
         return false;
     struct replica_log *log = &shard->server->repl.replica->log;
     log->is_aof_new |= aof_is_detached(shard);
-    if (log->is_aof_new)
-        log->described.count = 0;
     if (awaits_confirmation(shard->server->repl.replica))
         return false;
     if (log->version.first_number != 0 || find_version(shard->server).first_number != 0)
         replace_link(shard);
-    if (log->described.count != 0)
-        append_prefix_frame(shard);
     return log->version.first_number != 0;
 }
 

@@ -36,14 +36,8 @@ struct replica_log {
     uint64_t last_seq;                  /* the number of the last input frame */
     uint64_t awaited_seq;               /* `stored_end` becomes `awaited_end` with this frame; 0: none */
     int64_t awaited_end;
-    /* The prefix frames. */
-    struct repl_received_ends
-        described;            /* by the descriptors so far; `count` is 0 until the link has been scanned */
-    uint64_t described_input; /* the stream's fed_bytes up to which they have been read */
-    struct repl_received_ends arrived;  /* by the last tick at which no host had left records in its socket */
-    struct repl_received_prefix prefix; /* of the last prefix frame, or where `described` began */
-    int64_t scanned_end;                /* the offset up to which the input is known to have whole commands */
-    struct resp_parser parser;          /* inside the command after that */
+    int64_t scanned_end;       /* the offset up to which the input is known to have whole commands */
+    struct resp_parser parser; /* inside the command after that */
 };
 
 /* On every shard, with or without an AOF. */

@@ -215,15 +215,15 @@ static void on_task(struct shard *shard, struct message *message) {
     repl_wake(shard);
 }
 
-void replica_rounds__add_records(const struct replica_rounds *rounds, struct repl_received_ends *ends) {
-    for (unsigned i = 0; rounds != NULL && i < ends->count; i++)
+static void add_stream_bytes(const struct replica_rounds *rounds, struct repl_received_ends *ends) {
+    for (unsigned i = 0; i < ends->count; i++)
         ends->bytes[i] += rounds->stream_bytes[i];
 }
 
 /* Shard 0 does not change log.ends while rounds run. */
 static ATTR_NOINLINE void log_rounds(struct shard *shard, const struct replica_rounds *rounds) {
     struct repl_received_ends ends = shard->server->repl.replica->log.ends;
-    replica_rounds__add_records(rounds, &ends);
+    add_stream_bytes(rounds, &ends);
     replica_log__put_round(shard, &ends);
 }
 
@@ -567,28 +567,12 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
         return;
     for (unsigned i = 0; i < rounds->rounds.count; i++)
         keep_round(shard, rounds, &rounds->rounds.items[i]);
-    replica_rounds__add_records(rounds, &replica->log.ends);
+    add_stream_bytes(rounds, &replica->log.ends);
     if (outcome->needs_basalt)
         history->backlog.level_end[REPL_LEVEL_BASALT] = history->backlog.end;
     if (outcome->has_store)
         history->backlog.store_end = history->backlog.end;
     replica->conn->db = history->backlog.db;
-}
-
-/* Returns the descriptors to the link's input, where they tell a promotion how much of the streams is whole. */
-static void put_back(struct replica *replica, const struct replica_rounds *rounds) {
-    struct buf text = {};
-    for (unsigned r = 0; r < rounds->rounds.count; r++) {
-        const struct round *round = &rounds->rounds.items[r];
-        struct repl_descriptor descriptor = {.extent = round->extent, .count = round->part_count};
-        for (unsigned i = 0; i < round->part_count; i++) {
-            const struct part *part = &rounds->parts.items[round->first_part + i];
-            descriptor.parts[i] = (struct repl_descriptor_part){part->stream->index, part->bytes};
-        }
-        repl_descriptor_put(&text, &descriptor);
-    }
-    repl_stream_insert(&replica->stream, buf_bytes(&text));
-    buf_deinit(&text);
 }
 
 static void free_rounds(struct replica_rounds *rounds) {
@@ -615,14 +599,12 @@ void replica_rounds__collect(struct shard *shard) {
     } else if (rounds->check == REPLICA_CHECK_SERIAL) {
         repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));
         replica->merged_end = rounds->offset + rounds->bytes;
-        replica_rounds__add_records(rounds, &replica->log.ends);
+        add_stream_bytes(rounds, &replica->log.ends);
     } else {
         bool is_incomplete = rounds->check == REPLICA_CHECK_INCOMPLETE;
         replica_set_fault(replica,
                           is_incomplete ? REPLICA_FAULT_INCOMPLETE_ROUND : REPLICA_FAULT_MALFORMED_ROUND);
         replica->has_stream_start &= is_incomplete;
-        if (is_incomplete)
-            put_back(replica, rounds);
     }
     for (unsigned i = 0; i < rounds->parts.count; i++)
         server_counters(shard->server)[COUNTER_repl_input_bytes] +=

@@ -11,7 +11,6 @@
 #include "cluster/replication/repl_descriptor.h"
 
 struct replica_rounds;
-struct repl_received_ends;
 struct shard;
 
 /* ---- shard 0 ---- */
@@ -36,6 +35,3 @@ void replica_rounds__collect(struct shard *shard);
 
 /* Advances the shard's share. `may_route` is allowed only directly before the outbox is pushed. */
 void replica_rounds_run(struct shard *shard, bool may_route);
-
-/* Advances `ends` by the records of the rounds, which may be NULL. */
-void replica_rounds__add_records(const struct replica_rounds *rounds, struct repl_received_ends *ends);

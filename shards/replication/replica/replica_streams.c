@@ -150,9 +150,6 @@ static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
     stream->has_frequent_rounds &= now_ms - stream->taken_ms < LOW_WATER_MS;
     bool may_wait = stream->has_frequent_rounds && stream->stop_ms == 0 && !is_awaited(stream);
     outbound_set_low_water(stream->socket, may_wait ? LOW_WATER_BYTES : 1);
-    uint64_t received = stream->taken_bytes + repl_frames_records(&stream->frames).text.len;
-    atomic_store_explicit(&stream->received_bytes, may_wait || stream->is_paused ? UINT64_MAX : received,
-                          memory_order_relaxed);
 }
 
 struct buf replica_streams__take(struct replica_stream *stream, size_t bytes) {
@@ -175,6 +172,7 @@ static void run_stream(struct shard *shard, struct replica_stream *stream) {
     if (!replica_blocks__write(&stream->snapshot))
         replica_streams__fail(stream, "a block arrived after the end of the snapshot");
     check_time(stream, io_now_ns(shard->io) / NS_PER_MS);
+    repl_deps_drop(&stream->frames.deps, stream->taken_bytes - stream->last_taken.len);
     if (stream->socket != NULL && stream->has_ended) {
         outbound_close(stream->socket);
         stream->socket = NULL;

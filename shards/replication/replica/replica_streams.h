@@ -28,9 +28,6 @@ struct replica_stream {
     bool has_frequent_rounds; /* the last two rounds were close together, and the last one is recent */
     /* How much of the text was applied at the last tick. Shard 0 sets it. */
     atomic_uint_fast64_t applied_bytes;
-    /* How much of the text has arrived; UINT64_MAX while the host leaves some in the socket. Shard 0 reads it, and
-     * sets it to UINT64_MAX to get a new report. */
-    atomic_uint_fast64_t received_bytes;
 
     /* Private. */
     struct message open, stop;

@@ -119,8 +119,7 @@ def segments(server, name=""):
 
 
 def hold_unapplied(proxied, node, streams="yes", **args):
-    """Returns a replica on which each key of KEYS is 1, and 2 in the writes that it has received. No tick need have passed:
-    each stream ends with the same multicast, which shows that none lacks an earlier write."""
+    """Returns a replica on which each key of KEYS is 1, and 2 in the writes that it has received. No tick need have passed."""
     primary, proxy, _ = proxied
     replica = aof_replica(node, primary, streams, proxy.port, **args)
     assert primary.pipeline(*(("INCR", key) for key in KEYS), "WAIT 1 0") == [1] * 5
@@ -129,7 +128,7 @@ def hold_unapplied(proxied, node, streams="yes", **args):
     else:
         assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
     value = b"x" * 20000  # a large value
-    assert primary.pipeline(("APPEND", "large", value), *(("INCRBY", key, 1) for key in KEYS)) == [len(value)] + [2] * 4
+    assert primary.pipeline(*(("INCRBY", key, 1) for key in KEYS), ("APPEND", "large", value)) == [2] * 4 + [len(value)]
     wait_until(lambda: segments(replica.server).count(b"INCRBY") == 4 and value in segments(replica.server))
     return replica
 
@@ -377,8 +376,8 @@ def test_a_cut_does_not_bring_back_the_writes_that_it_drops(node):
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
 def test_after_a_crash_the_tools_leave_the_unapplied_writes_to_the_next_start(proxied, node, tmp_path):
     server = hold_unapplied(proxied, node).server
-    assert proxied[0].pipeline(("SET", "lookalike", LOOKALIKE), *(("INCRBY", key, 0) for key in KEYS)) == ["OK"] + [2] * 4
-    wait_until(lambda: LOOKALIKE in segments(server) and segments(server).count(b"INCRBY") == 8)
+    assert proxied[0]("SET", "lookalike", LOOKALIKE) == "OK"
+    wait_until(lambda: LOOKALIKE in segments(server))
     server.kill()
     with open(next(server.data_dir.glob("appendonlydir/*.0-of-3.seg")), "ab") as segment:
         segment.write(b"#r 9")
@@ -399,8 +398,6 @@ def test_a_cluster_replica_takes_over_with_the_writes_that_it_had_before_a_crash
     assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
     assert [primary("INCR", KEYS[0]), primary("SET", KEYS[0] + "!", "the end")] == [2, "OK"]
     wait_until(lambda: b"INCR" in segments(replica.server) and b"the end" in segments(replica.server))
-    wait_until_received(replica.client, primary.client)  # the descriptors, which show that no earlier write is missing
-    stall.wait_until_idle(replica.server)
     replica.server.kill()
     primary.server.kill()
     survivor = connect(replica.server.start())

@@ -6,7 +6,6 @@ enum {
     REQUESTS_MAX = 600,
     PIPELINE_MAX = 4,
     VALUES = 2 * HARNESS_KEYS,
-    SEARCH_MAX = 200000
 };
 
 enum role {
@@ -195,34 +194,16 @@ static unsigned find_prefix(struct client *c, const struct writer *writer, unsig
     return floor;
 }
 
-/* True if some of the requests after `n` lead from `from` to `to`, or if there are too many choices to try. */
-static bool is_reachable(const struct writer *writer, unsigned n, struct state from, const struct state *to,
-                         unsigned *tries) {
-    if (is_equal(&from, to) || ++*tries > SEARCH_MAX)
-        return true;
-    if (n == writer->sent)
-        return false;
-    struct state next = from;
-    apply(&writer->writes[n + 1], n + 1, &next);
-    return is_reachable(writer, n + 1, next, to, tries) ||
-           (!is_equal(&next, &from) && is_reachable(writer, n + 1, from, to, tries));
-}
-
 void workload_ledger_check(struct harness *h, struct ledger *ledger, int port, enum ledger_promise promise) {
     for (unsigned w = 0; w < WRITERS_MAX && !h->has_failed; w++) {
         const struct writer *writer = &ledger->writers[w];
-        unsigned floor = promise == LEDGER_PREFIX ? 0 : writer->seen[VIEW_REPLICA], tries = 0;
+        unsigned floor = promise == LEDGER_PREFIX ? 0 : writer->seen[VIEW_REPLICA];
         struct client c = client_of_port(h, port);
         if (promise == LEDGER_ACKNOWLEDGED && writer->seen[VIEW_PRIMARY] > floor)
             floor = writer->seen[VIEW_PRIMARY];
         put_read(&c, w);
-        if (client_await(&c)) {
-            struct state state = parse_read(&c, ledger);
-            if (promise != LEDGER_WHOLE)
-                (void)find_prefix(&c, writer, floor, state);
-            else if (!is_reachable(writer, floor, writer->writes[floor].after, &state, &tries))
-                report(&c, writer, floor, "whole transactions");
-        }
+        if (client_await(&c))
+            (void)find_prefix(&c, writer, floor, parse_read(&c, ledger));
         client_drop(&c);
         client_free(&c);
     }

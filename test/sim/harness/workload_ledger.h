@@ -24,7 +24,6 @@ enum ledger_promise {
     LEDGER_PREFIX,       /* the state after some request */
     LEDGER_SEEN_PREFIX,  /* the same, and not before one that the first replica has shown */
     LEDGER_ACKNOWLEDGED, /* the same, and not before one that the primary has acknowledged or shown */
-    LEDGER_WHOLE,        /* whole requests, with all that the first replica has shown */
 };
 
 /* Reads the data of the server on `port`, and fails the run unless it keeps the promise. */

@@ -67,6 +67,7 @@ Test(repl_received, a_changed_input_frame_is_read_within_its_bounds) {
     struct buf payloads[3] = {{0}};
     put_link(&payloads[0], SELECT("0") INCR("a"), "");
     repl_received_put_records(&payloads[1], &(struct repl_received_records){0},
+                              BYTES_LIT("\0\0\0\0\0\0\0\0\3\0\0\0\1\1\1"),
                               buf_span_plain(BYTES_LIT("records")));
     repl_received_put_round(&payloads[2], &(struct repl_received_ends){.count = 2});
     for (struct buf *payload = payloads; payload < payloads + COUNT_OF(payloads); payload++) {
@@ -87,7 +88,7 @@ Test(repl_received, a_changed_input_frame_is_read_within_its_bounds) {
 Test(repl_received, a_stream_counts_only_in_the_segment_of_its_host) {
     for (uint64_t index = 0; index < 4; index++) {
         struct buf payload = {0};
-        repl_received_put_records(&payload, &(struct repl_received_records){.index = index},
+        repl_received_put_records(&payload, &(struct repl_received_records){.index = index}, BYTES_NONE,
                                   buf_span_plain(BYTES_LIT("records")));
         cr_assert_eq(read_input_frame(buf_bytes(&payload), 0, 0).is_malformed, index % 2 != 0);
         buf_deinit(&payload);

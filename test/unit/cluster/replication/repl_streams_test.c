@@ -187,14 +187,114 @@ Test(repl_cut, a_missing_part_drops_all_that_follows_it_on_any_shard) {
     check_cut(0, "a", "a", "a");
 }
 
+/* Three streams of a link, whose frames have letters in place of records. */
+struct link_of_three {
+    uint64_t published[3];
+    struct repl_deps_writer deps[3];
+    struct repl_frame_writer writers[3];
+    struct repl_frame_reader readers[3];
+    uint64_t starts[3];
+};
+
+static void open_streams(struct link_of_three *link) {
+    *link = (struct link_of_three){};
+    for (unsigned i = 0; i < 3; i++)
+        repl_deps_writer_init(&link->deps[i], 3);
+}
+
+static void make_frame(struct link_of_three *link, unsigned i, uint64_t round, const char *text,
+                       bool arrives) {
+    char room[REPL_DEPS_BYTES_MAX];
+    struct buf wire = {};
+    uint64_t positions[3] = {link->published[0], link->published[1], link->published[2]};
+    positions[i] = 0;
+    struct bytes deps = repl_deps_encode(&link->deps[i], round, positions, room);
+    repl_frames_put(&link->writers[i], buf_span_plain(bytes_cstr(text)), deps, &wire);
+    if (arrives)
+        repl_frames_feed(&link->readers[i], buf_bytes(&wire));
+    cr_assert_null(link->readers[i].error);
+    buf_deinit(&wire);
+}
+
+static void send_frame(struct link_of_three *link, unsigned i, uint64_t round, const char *text,
+                       bool arrives) {
+    make_frame(link, i, round, text, arrives);
+    link->published[i] += strlen(text);
+}
+
+static void apply_bytes(struct link_of_three *link, unsigned i, size_t bytes) {
+    struct buf taken = repl_frames_take(&link->readers[i], bytes);
+    repl_deps_drop(&link->readers[i].deps, link->starts[i] += bytes);
+    buf_deinit(&taken);
+}
+
+/* Also closes the streams. */
+static void assert_prefix(struct link_of_three *link, const char *const *expected) {
+    struct buf_span records[3];
+    struct bytes deps[3];
+    for (unsigned i = 0; i < 3; i++) {
+        records[i] = repl_frames_records(&link->readers[i]);
+        deps[i] = repl_deps_get_all(&link->readers[i].deps);
+    }
+    repl_cut_to_prefix(records, 3, link->starts, deps);
+    for (unsigned i = 0; i < 3; i++) {
+        cr_assert(bytes_equal(records[i].text, bytes_cstr(expected[i])), "stream %u", i);
+        repl_frames_deinit(&link->readers[i]);
+        repl_deps_writer_deinit(&link->deps[i]);
+    }
+}
+
+Test(repl_cut, a_missing_frame_drops_those_that_were_made_after_it_was_sent) {
+    struct link_of_three link;
+    open_streams(&link);
+    send_frame(&link, 0, 1, "a", true);
+    send_frame(&link, 1, 1, "b", true);
+    send_frame(&link, 0, 1, "lost", false);
+    send_frame(&link, 1, 1, "c", true);
+    send_frame(&link, 2, 1, "d", true);
+    assert_prefix(&link, (const char *[]){"a", "b", ""});
+}
+
+Test(repl_cut, a_shard_that_dies_before_its_send_costs_no_other_frame) {
+    struct link_of_three link;
+    open_streams(&link);
+    make_frame(&link, 0, 1, "lost", false);
+    send_frame(&link, 1, 1, "a", true);
+    send_frame(&link, 2, 1, "b", true);
+    assert_prefix(&link, (const char *[]){"", "a", "b"});
+}
+
+Test(repl_cut, a_dependency_outlasts_the_applied_frame_that_has_first_named_it) {
+    struct link_of_three link;
+    open_streams(&link);
+    send_frame(&link, 0, 2, "lost", false);
+    send_frame(&link, 1, 1, "a", true); /* this shard has yet to see the marker */
+    send_frame(&link, 1, 2, "b", true);
+    apply_bytes(&link, 1, 1);
+    assert_prefix(&link, (const char *[]){"", "", ""});
+}
+
+Test(repl_cut, malformed_dependencies_are_never_met) {
+    static const char *const cases[] = {"\1\3\1", "\1\1", "\1\1\x80",
+                                        "\1\1\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\1"};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct repl_deps_list list = {};
+        repl_deps_add(&list, 4, BYTES_LIT("\1\1\xac\2"));
+        repl_deps_add(&list, 7, bytes_cstr(cases[i]));
+        cr_assert_eq(repl_deps_find_unmet(repl_deps_get_all(&list), 0, (uint64_t[]){9, 300, 9}, 3), 7);
+        cr_assert_eq(repl_deps_find_unmet(repl_deps_get_all(&list), 0, (uint64_t[]){9, 299, 9}, 3), 4);
+        repl_deps_list_deinit(&list);
+    }
+}
+
 /* ---- frames ---- */
 
 static struct buf two_frames(uint64_t id, size_t *first_bytes_out) {
     struct repl_frame_writer writer = {.id = id};
     struct buf wire = {0};
-    repl_frames_put(&writer, buf_span_plain(BYTES_LIT("abc")), &wire);
+    repl_frames_put(&writer, buf_span_plain(BYTES_LIT("abc")), BYTES_NONE, &wire);
     *first_bytes_out = wire.len;
-    repl_frames_put(&writer, buf_span_plain(BYTES_LIT("de")), &wire);
+    repl_frames_put(&writer, buf_span_plain(BYTES_LIT("de")), BYTES_LIT("deps"), &wire);
     return wire;
 }
 
@@ -247,6 +347,9 @@ Test(repl_frames, repeated_missing_foreign_and_damaged_frames_are_refused) {
     assert_refused(2, BYTES_NONE, one, "another stream");
     assert_refused(1, one, BYTES_LIT("+OK\r\n"), "malformed");
     wire.ptr[wire.len - 1] ^= 1;
+    assert_refused(1, one, two, "damaged");
+    wire.ptr[wire.len - 1] ^= 1;
+    wire.ptr[wire.len - 3] ^= 1; /* in the dependencies */
     assert_refused(1, one, two, "damaged");
     buf_deinit(&wire);
 }

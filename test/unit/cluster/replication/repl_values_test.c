@@ -42,7 +42,7 @@ static void put_echo(struct rig *r, struct bytes value) {
 static struct buf take_wire(struct rig *r, struct repl_frame_writer *writer) {
     struct buf frames = {0}, wire = {0};
     size_t at = 0;
-    repl_frames_put(writer, repl_log_take_records(&r->log, false), &frames);
+    repl_frames_put(writer, repl_log_take_records(&r->log, false), BYTES_NONE, &frames);
     for (struct buf_ref_range v = buf_ref_range_of(buf_span_all(&frames)); v.first != v.end; v.first++) {
         buf_put(&wire, frames.ptr + at, v.first->at - at);
         buf_put_bytes(&wire, v.first->data);
