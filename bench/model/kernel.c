@@ -277,7 +277,7 @@ static void kernel_wake(struct io *io) {
     machine_wake(k->core, waker->now);
 }
 
-static bool kernel_has_input(const struct io *io) {
+static bool kernel_has_input(struct io *io) {
     return machine.running == NULL || kernel_of(io)->next_arrival <= machine.running->now;
 }
 

@@ -206,7 +206,7 @@ void io_wake(struct io *io) {
         io->ops->wake(io);
 }
 
-bool io_has_input(const struct io *io) {
+bool io_has_input(struct io *io) {
     return io->ops->has_input(io);
 }
 

@@ -123,21 +123,20 @@ void io_wake(struct io *io);
 
 /* True if the kernel has something for the next io_poll, such as input, a disconnect or a new connection. Any thread.
  * The answer says nothing of a stream that is paused or for which io_has_new_receiver is true, nor of what a poll has
- * received or is receiving. */
-bool io_has_input(const struct io *io);
+ * received or is receiving. It may be true for no reason, but after true, a sleeping poll returns soon. */
+bool io_has_input(struct io *io);
 
 /* True if a stream has begun to receive, or begun again, since the last poll. */
 bool io_has_new_receiver(const struct io *io);
 
 /* The two functions are called on the owner's thread, inside a poll that has no event so far. Between them, the poll
- * sleeps, and io_has_input shows the input that no earlier poll has received. With io_uring, it misses that for the
- * moment in which the kernel receives it (io_uring.c). */
+ * sleeps, and io_has_input shows the input that no earlier poll has received. */
 struct io_sleep_watcher {
     void (*on_sleep)(struct io_sleep_watcher *watcher);
     void (*on_wake)(struct io_sleep_watcher *watcher);
 };
 
-/* Borrows the watcher for the next poll. If that is io_poll and sleeps, it may make one more system call. */
+/* Borrows the watcher for the next poll. If that is io_poll and sleeps, it may make a few more system calls. */
 void io_watch_sleep(struct io *io, struct io_sleep_watcher *watcher);
 
 /* ---- clocks ---- */

@@ -44,7 +44,7 @@ struct io_ops {
     void (*dispatch)(struct io *io);
     void (*trim)(struct io *io); /* may be NULL */
     void (*wake)(struct io *io);
-    bool (*has_input)(const struct io *io);
+    bool (*has_input)(struct io *io);
     int64_t (*fresh_ns)(const struct io *io);
     int64_t (*fresh_wall_us)(const struct io *io);
     enum err (*listener_start)(struct io *io, struct io_listener *listener);

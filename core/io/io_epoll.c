@@ -321,7 +321,7 @@ static void epoll_wake(struct io *io) {
     (void)n; /* can fail only after 2^64 - 2 wakes */
 }
 
-static bool epoll_has_input(const struct io *io) {
+static bool epoll_has_input(struct io *io) {
     const struct epoll *e = CONTAINER_OF(io, struct epoll, base);
     return poll(&(struct pollfd){.fd = e->epoll_fd, .events = POLLIN}, 1, 0) != 0;
 }

@@ -20,6 +20,7 @@
 
 #include <errno.h>
 #include <poll.h>
+#include <stdatomic.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -60,15 +61,18 @@ static unsigned reap(struct uring *u) {
     return events;
 }
 
-/* When a socket becomes readable, the kernel sets IORING_SQ_TASKRUN, which any thread can read. But it clears that flag
- * before it runs the receive, and posts the completion afterwards. For that moment, the input cannot be seen.
- *
- * Sleeping in ppoll would avoid this. But Linux may signal the ring's descriptor, or a registered eventfd, only after
- * an RCU grace period, which delays every request by many milliseconds. */
-static bool uring_has_input(const struct io *io) {
-    const struct io_uring *ring = CONTAINER_OF(io, struct uring, base)->ring;
-    return (io_uring_smp_load_acquire(ring->sq.kflags) & (IORING_SQ_CQ_OVERFLOW | IORING_SQ_TASKRUN)) != 0 ||
-           io_uring_smp_load_acquire(ring->cq.ktail) != io_uring_smp_load_acquire(ring->cq.khead);
+/* The thread is woken unless its ring shows the input, because it may have none. */
+static bool uring_has_input(struct io *io) {
+    const struct uring *u = uring_of(io);
+    const struct io_uring *ring = u->ring;
+    if ((io_uring_smp_load_acquire(ring->sq.kflags) & (IORING_SQ_CQ_OVERFLOW | IORING_SQ_TASKRUN)) != 0 ||
+        io_uring_smp_load_acquire(ring->cq.ktail) != io_uring_smp_load_acquire(ring->cq.khead))
+        return true;
+    enum uring_sleep sleep = atomic_load(&u->sleep);
+    if (sleep == URING_NOT_WATCHED || (sleep == URING_ALARM_ARMED && !io_uring_alarm__has_rung(u)))
+        return false;
+    io_wake(io);
+    return true;
 }
 
 /* Submits first, because a receive that is not submitted sets no flag. */
@@ -78,9 +82,11 @@ ATTR_NOINLINE static void sleep_watched(struct uring *u, int64_t timeout_ns) {
         io_uring_ring__enter(u, 0, 0);
     if (has_reaped(u) || u->scanned != *u->ring->cq.khead)
         return;
+    atomic_store(&u->sleep, io_uring_alarm__arm(u) ? URING_ALARM_ARMED : URING_NO_ALARM);
     watcher->on_sleep(watcher);
     io_uring_ring__enter(u, 1, timeout_ns);
     watcher->on_wake(watcher);
+    atomic_store(&u->sleep, URING_NOT_WATCHED);
     if (io_uring_ring__is_due(u)) /* what has arrived before on_wake */
         io_uring_ring__enter(u, 0, 0);
 }
@@ -216,6 +222,7 @@ static void uring_direct_start(struct io *io, struct io_file_op **ops, unsigned 
 /* ---- opening and closing ---- */
 
 static void uring_free(struct uring *u) {
+    io_uring_alarm__deinit(u);
     io_uring_bounded__deinit(u);
     io_uring_recv__deinit(u);
     io_uring_ring__deinit(u);

@@ -28,6 +28,7 @@ static void arm(struct uring *u, struct uring_listener *l) {
     sqe->ioprio = IORING_ACCEPT_MULTISHOT;
     sqe->accept_flags = SOCK_CLOEXEC;
     l->is_armed = true;
+    io_uring_alarm__note_receiving(u, l->slot, l->listener->fd);
 }
 
 enum err io_uring_accept__start(struct uring *u, struct io_listener *listener) {
@@ -65,6 +66,7 @@ void io_uring_accept__scan(struct uring *u, const struct io_uring_cqe *cqe) {
 static void fail_accept(struct uring *u, struct uring_listener *l, int error) {
     l->retry_at_ns = io__monotonic_ns() + IO_ACCEPT_RETRY_NS;
     u->retry_count++;
+    io_uring_alarm__note_receiving(u, l->slot, -1);
     if (l->listener->on_accept_error)
         l->listener->on_accept_error(l->listener, error);
 }

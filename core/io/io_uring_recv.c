@@ -175,8 +175,11 @@ void io_uring_recv__deinit(struct uring *u) {
 /* ---- requests ---- */
 
 void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
-    const uint32_t skip_flags = IO_STREAM_RECV_ARMED | IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING;
-    if (stream->flags & skip_flags)
+    if (stream->flags & IO_STREAM_RECV_ARMED)
+        return;
+    bool is_receiving = !(stream->flags & (IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING));
+    io_uring_alarm__note_receiving(u, stream->backend_slot, is_receiving ? stream->fd : -1);
+    if (!is_receiving)
         return;
     stream->flags |= IO_STREAM_RECV_ARMED; /* I3 */
     u->base.has_new_receiver = true;

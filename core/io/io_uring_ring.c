@@ -259,7 +259,7 @@ static void grow_slots(struct uring *u) {
     uint32_t count = old_count ? old_count * 2 : 64;
     u->slots = mem_realloc(u->slots, count * sizeof *u->slots);
     for (uint32_t i = count; i-- > old_count;) {
-        u->slots[i] = (struct uring_slot){NULL, 1, u->slot_free};
+        u->slots[i] = (struct uring_slot){.generation = 1, .next_free = u->slot_free};
         u->slot_free = i;
     }
     u->slot_count = count;
@@ -271,12 +271,14 @@ uint32_t io_uring_ring__take_slot(struct uring *u, void *object) {
     uint32_t slot = u->slot_free;
     u->slot_free = u->slots[slot].next_free;
     u->slots[slot].object = object;
+    u->slots[slot].receiving_fd = -1;
     return slot;
 }
 
 void io_uring_ring__free_slot(struct uring *u, uint32_t slot) {
     struct uring_slot *s = &u->slots[slot];
     must(s->object);
+    io_uring_alarm__note_receiving(u, slot, -1);
     s->object = NULL;
     s->generation = (s->generation + 1) & ((1U << URING_GENERATION_BITS) - 1); /* I2 */
     s->next_free = u->slot_free;

@@ -4,6 +4,7 @@
  *   io_uring_bounded.c receives of a bounded length
  *   io_uring_send.c    sending, short sends, closing
  *   io_uring_accept.c  listeners
+ *   io_uring_alarm.c   input that other threads can see during a sleep
  *   io_uring.c         vtable, polling and dispatch
  *
  * The kernel may run a request inline, after a poll, or in one of the ring's few worker threads, and a peer can push it
@@ -39,9 +40,20 @@ enum uring_kind {
 struct uring_slot {
     void *object;        /* NULL: free */
     uint32_t generation; /* incremented on free, to detect stale completions */
-    uint32_t next_free;
+    union {
+        uint32_t next_free;
+        int receiving_fd; /* the object's socket while a request receives or accepts from it, otherwise -1 */
+    };
 };
 
+/* What shows the input of the ring's thread to others. */
+enum uring_sleep {
+    URING_NOT_WATCHED, /* the ring does */
+    URING_ALARM_ARMED, /* the thread is between the calls of an io_sleep_watcher, and the alarm does */
+    URING_NO_ALARM,    /* it is between those calls, and nothing does */
+};
+
+struct uring_alarm;
 struct uring_listener;
 
 struct uring {
@@ -86,6 +98,9 @@ struct uring {
     struct link closed;    /* streams that only wait for on_closed */
     struct link listeners; /* a list of struct uring_listener */
     unsigned retry_count;  /* listeners that wait after a failed accept */
+
+    struct uring_alarm *alarm;       /* NULL until the first watched sleep */
+    _Atomic(enum uring_sleep) sleep; /* any thread reads it; publishes `alarm` */
 };
 
 /* ---- io_uring_ring.c ---- */
@@ -202,3 +217,17 @@ void io_uring_accept__complete(struct uring *u, const struct io_uring_cqe *cqe);
 
 /* Re-arms listeners whose back-off has ended and shortens the timeout to the next retry. */
 void io_uring_accept__retry(struct uring *u, int64_t *timeout_ns);
+
+/* ---- io_uring_alarm.c ---- */
+
+/* Sets the slot's receiving_fd. Call it with -1 before the socket is closed. */
+void io_uring_alarm__note_receiving(struct uring *u, uint32_t slot, int fd);
+
+/* Returns true if no receiving socket is readable, and io_uring_alarm__has_rung will be true from the moment one
+ * is until the next call. */
+bool io_uring_alarm__arm(struct uring *u);
+
+/* Any thread, once io_uring_alarm__arm has returned true. */
+bool io_uring_alarm__has_rung(const struct uring *u);
+
+void io_uring_alarm__deinit(struct uring *u);

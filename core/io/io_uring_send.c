@@ -149,10 +149,10 @@ void io_uring_send__finish_closed(struct uring *u) {
             continue;
         }
         io__drop_rest(stream);
+        io_uring_ring__free_slot(u, stream->backend_slot);
         u->base.syscalls++;
         if (!(stream->flags & IO_STREAM_KEEPS_SOCKET))
             close(stream->fd);
-        io_uring_ring__free_slot(u, stream->backend_slot);
         stream->ops->on_closed(stream);
     }
 }

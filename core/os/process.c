@@ -37,7 +37,7 @@ enum {
     PROCESS_FIXED_FILES =
         22, /* standard streams, listeners, the log, snapshots, backups and the flash tier */
     PROCESS_SHARD_FILES =
-        5, /* two for the event loop, two AOF segments during a rewrite, and a shard stream */
+        7, /* four for the event loop, two AOF segments during a rewrite, and a shard stream */
     PROCESS_METRICS_FILES = 68,
     /* For the descriptors whose number other servers decide: the streams of a primary with more shards, the cluster
      * bus, a sentinel's links, migrations, and an AOF of more shards. A higher soft limit costs nothing, but the hard

@@ -19,19 +19,15 @@ from race_program import (
     orders,
     possible,
 )
-from race_verdict import COMMON, Judge, sign_test
+from race_verdict import Judge, sign_test
 
 PROGRAMS = FAULT_EVERY * len(Fault) // 2  # so two configurations in a row have each fault once
-# Known fault: on a busy machine, uring_has_input misses about one SUBSCRIBE in a hundred. A sample that pursued so rare an outcome would
-# fail by chance. The long run does pursue it.
-COMMON_WITH_URING = 10
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("shards", "backend", "first_seed"), [(2, "io_uring", 0), (16, "io_uring", PROGRAMS), (4, "epoll", 2 * PROGRAMS)])
 def test_no_outcome_is_common_that_is_rare_on_redis(live_reference, new_server, shards, backend, first_seed):
-    common = COMMON_WITH_URING if backend == "io_uring" else COMMON
-    with Judge(new_server(start=False).program, live_reference.program, shards, backend, common=common) as judge:
+    with Judge(new_server(start=False).program, live_reference.program, shards, backend) as judge:
         for seed in range(first_seed, first_seed + PROGRAMS):
             if not has_divided_pipeline(generate(seed)) and (report := judge.run_seed(seed)):
                 pytest.fail(report, pytrace=False)

@@ -234,8 +234,8 @@ def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     plain = server.command
     server.command = lambda: ["sh", "-c", 'ulimit -n 200; exec "$0" "$@"', *plain()]
     server.start()
-    assert server.client()("CONFIG", "GET", "maxclients") == [b"maxclients", b"168"]
-    assert "maxclients has been reduced to 168" in server.log_since_start()
+    assert server.client()("CONFIG", "GET", "maxclients") == [b"maxclients", b"164"]
+    assert "maxclients has been reduced to 164" in server.log_since_start()
 
 
 @pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")

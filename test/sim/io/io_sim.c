@@ -394,7 +394,7 @@ static void sim_wake(struct io *io) {
     sim_io_of(io)->is_awake = true;
 }
 
-static bool sim_has_input(const struct io *io) {
+static bool sim_has_input(struct io *io) {
     const struct sim_io *s = sim_io_of(io);
     LINK_FOR_EACH (const struct io_stream, stream, &s->streams, link)
         if (wants_bytes(stream) && io_sim_net__readable_at(end_of(s, stream)) <= s->sim->now_ns)

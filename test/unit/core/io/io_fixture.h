@@ -210,6 +210,7 @@ static inline int fixture_listen(struct fixture *fixture) {
         return io_sim_listen(fixture->sim, fixture->port);
     }
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    must(fd >= 0);
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t size = sizeof address;
     cr_assert_eq(bind(fd, (struct sockaddr *)&address, sizeof address), 0);
