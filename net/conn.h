@@ -132,6 +132,8 @@ struct conn_host {
     bool (*on_more_input)(struct conn *conn);
     /* Input processing was deferred; the host must call conn_resume in a later iteration. */
     void (*on_deferred)(struct conn *conn);
+    /* Input is left in input.query until conn_resume, or more of it has arrived. May be NULL, or repeated. */
+    void (*on_held)(struct conn *conn);
     /* Optional. Debug builds call it before each use of a socket. */
     void (*assert_own_thread)(const struct conn_host *host);
     /* The socket is closed and in_flight is 0: the last call about this connection, which the host then frees. */

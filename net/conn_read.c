@@ -357,9 +357,16 @@ static size_t conn_read_ahead_bytes(const struct conn *conn) {
     return is_postponed || conn_is_before_wait_position(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
 }
 
+static void conn_note_held(struct conn *conn) {
+    if (conn->host->on_held != NULL)
+        conn->host->on_held(conn);
+}
+
 void conn_apply_backpressure(struct conn *conn) {
-    if (conn->is_blocked)
+    if (conn->is_blocked) {
         io_stream_expect_backlog(&conn->stream);
+        conn_note_held(conn);
+    }
     if (conn->is_blocked && conn->input.query.len - conn->input.query_start + conn_large_arg_bytes(conn) >=
                                 conn_read_ahead_bytes(conn))
         io_stream_pause(conn_host_io(conn->host), &conn->stream);
@@ -418,6 +425,7 @@ static void conn_queue_deferred_input(struct conn *conn) {
         buf_deinit(&conn->input.deferred);
         conn->is_blocked = true;
         conn->host->on_deferred(conn);
+        conn_note_held(conn);
     }
 }
 

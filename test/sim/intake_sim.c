@@ -25,6 +25,9 @@ static const struct race {
 } races[] = {
     {.first = "SUBSCRIBE %1$s\r\n", .second = "PUBLISH %1$s x\r\n", .replies = ":1\r\n"},
     {.first = "SUBSCRIBE a%1$s\r\nSUBSCRIBE %1$s\r\n", .second = "PUBLISH %1$s x\r\n", .replies = ":1\r\n"},
+    {.first = "WATCH %1$s\r\nPUBLISH a%1$s x\r\nGET %1$s\r\nSUBSCRIBE %1$s\r\n",
+     .second = "PUBLISH %1$s x\r\n",
+     .replies = ":1\r\n"},
     {.setup = "SUBSCRIBE %1$s\r\n",
      .confirm = "PUBSUB NUMSUB %1$s\r\n",
      .confirmed = "\r\n:1\r\n",

@@ -36,7 +36,7 @@
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/request/waiting/intake.h"
+#include "shards/request/waiting/intake_debt.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
@@ -90,7 +90,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
         return;
     }
     link_push_back(&shard->conn_move->arrivals, &moved->link);
-    intake_note_moving(shard, conn);
+    intake_debt_note_moving(shard, conn);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
@@ -126,7 +126,7 @@ static bool try_hold(struct shard *shard, struct conn *conn) {
         return false;
     conn->is_blocked = true;
     conn->is_waiting_for_turn = false;
-    intake_note_moving(shard, conn);
+    intake_debt_note_moving(shard, conn);
     conn_suspend(conn, SUSPEND_LEAVING); /* a reply does not resume a connection that is on a list */
     return true;
 }
@@ -142,7 +142,7 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     *moved = (struct moved_conn){.message = {.run = on_arrival, .run_while_busy = shard_run_while_busy},
                                  .conn = conn};
     client_eviction_remove(conn);
-    intake_forget(conn);
+    intake_debt_forget(conn);
     link_remove(&conn->paused_link);
     link_remove(&conn->all_link);
     hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);

@@ -25,7 +25,7 @@ void audience_configure(const struct shard *shard) {
     const unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT | CONFIG_NOTIFY_SUBKEY_CHANNELS;
     const unsigned background = CONFIG_NOTIFY_EXPIRED | CONFIG_NOTIFY_EVICTED;
     unsigned events = config_monitoring(shard->engine.config)->notify_keyspace_events;
-    audience_enable(shard, AUDIENCE_ALWAYS | AUDIENCE_ANNOUNCES | AUDIENCE_EXEC);
+    audience_enable(shard, AUDIENCE_ALWAYS | AUDIENCE_EXEC);
     if ((events & channels) && (events & ~channels & ~background))
         audience_enable(shard, AUDIENCE_EVENTS);
     else
@@ -134,8 +134,6 @@ const struct conn_request *audience_check_window(struct shard *shard, struct con
     }
     if (first != NULL && intake_wait_try_clear(shard, conn, announces ? INTAKE_ANNOUNCER : INTAKE_OTHER))
         first = NULL;
-    if (announces)
-        intake_owe(shard, conn, window->count);
     if (first != NULL)
         first->is_simple = false;
     return first;
@@ -151,9 +149,9 @@ bool audience_postpone(struct shard *shard, struct conn *conn, const struct conn
 void audience_note_routed(const struct shard *shard, struct conn *conn, const struct request *r) {
     if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK)) {
         audience_enable(shard, AUDIENCE_BLOCKED);
-        intake_note_blocking(conn);
     } else if (UNLIKELY(route_is_push(r->command))) {
         audience_enable(shard, AUDIENCE_SUBSCRIBED);
-        intake_note_subscribing(conn);
+        if (conn->host == &shard->host)
+            intake_debt_note_subscribing(conn);
     }
 }

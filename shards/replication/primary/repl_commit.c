@@ -50,6 +50,7 @@
 #include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_wait.h"
 #include "shards/request/commit/commit.h"
+#include "shards/request/waiting/intake.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
@@ -226,6 +227,7 @@ static void switch_acks(struct shard *shard, bool is_inherited) {
     struct repl_commit *local = shard->as_primary->commit;
     bool is_wanted =
         local->duties.is_leading && config_replication(shard->engine.config)->min_replicas_to_ack != 0;
+    intake_set_awaits_replicas(shard, is_wanted);
     if (is_wanted == is_holding(shard, COMMIT_REPLICAS))
         return;
     if (is_wanted) {

@@ -1,24 +1,13 @@
-/* intake.c: publishes a shard's passes, and keeps the debts of its connections.
- *
- * A debt lasts while the connection waits for a turn, for its own earlier replies, or for the other shards to learn of
- * its subscription. Only the last is sure to end. The earlier replies may be those of WAIT, so the others have a
- * deadline. A debt also covers some commands beyond those that were parsed when it began: a client that subscribes
- * three times in a row has its third command in the buffer, unparsed, while the first is announced. Subscriptions
- * do not count towards those, up to as many as Redis would read at once. */
+/* intake.c: publishes a shard's passes, and reads those of others. */
 #include "shards/request/waiting/intake.h"
 
-#include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "shards/request/waiting/intake_debt.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
 #include "shards/runtime/yield.h"
 
-enum {
-    INTAKE_WATCHED_PASSES = 8192, /* a watch that is still needed then costs one wake-up */
-    INTAKE_DEBT_MS = 20,
-    INTAKE_DEBT_EXTRA_COMMANDS = 32,
-    INTAKE_DEBT_SUBSCRIPTIONS = 640, /* 16 KiB of the shortest */
-};
+enum { INTAKE_WATCHED_PASSES = 8192 }; /* a watch that is still needed then costs one wake-up */
 
 /* ---- publishing ---- */
 
@@ -57,51 +46,20 @@ void intake_init(struct shard *shard) {
     intake->shard = shard;
     intake->pass = 1;
     intake->watcher = (struct io_sleep_watcher){intake_on_sleep, intake_on_wake};
+    link_init_head(&intake->held);
     link_init_head(&intake->debts);
 }
 
-/* ---- debts ---- */
-
-static bool intake_is_waiting_in(const struct intake_conn *c, enum intake_rank rank) {
-    return link_is_linked(&c->wait_link) && c->rank == rank;
-}
-
-static bool intake_is_subscribing(const struct intake_conn *c) {
-    return c->conn->order.head < c->subscribed_position;
-}
-
-/* Returns true if the debt is over. Its deadline runs only while it waits for something that may never end (I3). */
-static bool intake_review_debt(struct intake_conn *c) {
-    const struct conn *conn = c->conn;
-    if (conn->activity.commands >= c->debt_commands)
-        return true;
-    if (intake_is_subscribing(c) || intake_is_waiting_in(c, INTAKE_ANNOUNCER)) {
-        c->debt_deadline_ms = 0;
-        return false;
-    }
-    if (!conn->is_blocked || intake_is_waiting_in(c, INTAKE_OTHER))
-        return true; /* the announcement has been routed */
-    if (conn->blocked_client != NULL || conn->postponement != CONN_NOT_POSTPONED)
-        return true; /* it would wait in Redis too */
-    if (c->debt_deadline_ms == 0)
-        c->debt_deadline_ms = conn->host->now_ms + INTAKE_DEBT_MS;
-    return conn->host->now_ms >= c->debt_deadline_ms;
-}
-
 static void intake_set_limits(struct intake *intake) {
-    uint64_t *limits = intake->limits;
-    limits[INTAKE_ANNOUNCER] = limits[INTAKE_OTHER] = UINT64_MAX;
-    LINK_FOR_EACH (const struct intake_conn, c, &intake->debts, debt_link) {
-        limits[INTAKE_OTHER] = MIN_OF(limits[INTAKE_OTHER], c->debt_pass - 1);
-        if (intake_is_subscribing(c) || !intake_is_waiting_in(c, INTAKE_ANNOUNCER))
-            limits[INTAKE_ANNOUNCER] = MIN_OF(limits[INTAKE_ANNOUNCER], c->debt_pass - 1);
-    }
+    for (enum intake_rank rank = 0; rank < INTAKE_RANKS; rank++)
+        intake->limits[rank] = intake_debt_limit(intake->shard, rank);
 }
 
 void intake__begin_pass(struct shard *shard) {
     struct intake *intake = shard->intake;
     if (intake->passes_left == 0)
         intake->passes_left = INTAKE_WATCHED_PASSES;
+    intake_debt_find(shard);
     intake_set_limits(intake); /* that of an ended debt would hide the sleep */
     intake_raise_pass(intake);
     io_watch_sleep(shard->io, &intake->watcher);
@@ -109,13 +67,8 @@ void intake__begin_pass(struct shard *shard) {
 
 void intake__end_pass(struct shard *shard) {
     struct intake *intake = shard->intake;
-    intake->has_deadlines = false;
-    LINK_FOR_EACH_SAFE (struct intake_conn, c, &intake->debts, debt_link) {
-        if (intake_review_debt(c))
-            link_remove(&c->debt_link);
-        else
-            intake->has_deadlines |= c->debt_deadline_ms != 0;
-    }
+    intake_debt_find(shard);
+    intake_debt_review(shard);
     if (intake->passes_left == 0)
         return;
     intake_set_limits(intake);
@@ -136,55 +89,6 @@ void intake__end_pass(struct shard *shard) {
     }
     baton_fence(&shard->baton); /* I4 */
     intake_wake_waiters(intake);
-}
-
-struct intake_conn *intake_conn_get(struct conn *conn) {
-    struct intake_conn **c = &shard_conn_of(conn)->intake;
-    if (*c == NULL) {
-        *c = mem_zalloc(sizeof **c);
-        (*c)->conn = conn;
-    }
-    return *c;
-}
-
-void intake_owe(struct shard *shard, struct conn *conn, int commands) {
-    struct intake_conn *c = intake_conn_get(conn);
-    if (link_is_linked(&c->debt_link))
-        return;
-    c->debt_pass = shard->intake->received + 1;
-    c->debt_commands = conn->activity.commands + (uint64_t)commands + INTAKE_DEBT_EXTRA_COMMANDS;
-    c->debt_subscriptions = 0;
-    c->debt_deadline_ms = 0;
-    link_push_back(&shard->intake->debts, &c->debt_link);
-}
-
-void intake_note_blocking(struct conn *conn) {
-    if (shard_conn_of(conn)->intake != NULL)
-        link_remove(&shard_conn_of(conn)->intake->debt_link);
-}
-
-void intake_note_subscribing(struct conn *conn) {
-    struct intake_conn *c = shard_conn_of(conn)->intake;
-    if (c == NULL)
-        return;
-    c->subscribed_position = conn->order.next;
-    if (c->debt_subscriptions++ < INTAKE_DEBT_SUBSCRIPTIONS)
-        c->debt_commands++;
-}
-
-void intake_note_moving(struct shard *shard, struct conn *conn) {
-    link_remove(&intake_conn_get(conn)->wait_link);
-    intake_owe(shard, conn, 0);
-}
-
-void intake_forget(struct conn *conn) {
-    struct intake_conn *c = shard_conn_of(conn)->intake;
-    if (c == NULL)
-        return;
-    link_remove(&c->debt_link);
-    link_remove(&c->wait_link);
-    mem_free(c);
-    shard_conn_of(conn)->intake = NULL;
 }
 
 /* ---- observers ---- */
@@ -223,7 +127,8 @@ void intake_request_wake(const struct shard *observer, struct shard *observed) {
     atomic_fetch_or(&observed->intake->waiters[observer->index / 64], UINT64_C(1) << observer->index % 64);
 }
 
-bool intake_is_up_to_date(const struct shard *shard) {
+bool intake_is_up_to_date(struct shard *shard) {
+    intake_debt_find(shard);
     return !intake_has_debts(shard) && shard->conn_count == intake_assigned_conns(shard) &&
            !io_has_new_receiver(shard->io);
 }

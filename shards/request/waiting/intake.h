@@ -14,9 +14,9 @@
  * Publishing has a price, also in each sleep (io_watch_sleep). So a shard publishes only while it is *watched*:
  * for some thousand passes after a shard has asked. Otherwise it seems to be in the middle of a pass.
  *
- * A connection whose announcement cannot take effect in the same pass has a *debt*, which keeps that pass unfinished.
- * An announcing connection may itself wait for the intake of others. To prevent a cycle, it waits in a lower *rank*,
- * in which the debts of such waiting connections do not count.
+ * A connection whose announcement cannot take effect in the same pass has a *debt* (intake_debt.h), which keeps that
+ * pass unfinished. An announcing connection may itself wait for the intake of others. To prevent a cycle, it waits in
+ * a lower *rank*, in which the debts of such waiting connections do not count.
  *
  *   I1  A shard receives only within a pass. It raises `pass` before it asks the kernel, so an observer that finds no
  *       input in the kernel and then the same `pass` has missed none that io_has_input can show.
@@ -31,24 +31,6 @@
 #include "shards/runtime/shard.h"
 
 enum intake_rank { INTAKE_ANNOUNCER, INTAKE_OTHER, INTAKE_RANKS };
-
-/* What a connection owes and what it waits for. It is allocated on first use. */
-struct intake_conn {
-    struct conn *conn;
-
-    struct link debt_link;        /* in intake.debts, while the connection has a debt */
-    uint64_t debt_pass;           /* the first pass that the debt keeps unfinished */
-    uint64_t debt_commands;       /* the debt ends when conn.activity.commands reaches this */
-    uint64_t debt_subscriptions;  /* how many have been routed since the debt began */
-    int64_t debt_deadline_ms;     /* by conn_host.now_ms; 0: none yet */
-    uint64_t subscribed_position; /* the replies before this position are those of subscriptions */
-
-    /* intake_wait.c. Amounts of input are values of conn.activity.net_in_bytes. */
-    struct link wait_link;
-    enum intake_rank rank;  /* while wait_link is linked */
-    uint64_t waiting_bytes; /* the input that the wait is for */
-    uint64_t cleared_bytes; /* the input that has waited enough */
-};
 
 /* One per shard. The fields are private. */
 struct intake {
@@ -67,11 +49,18 @@ struct intake {
     uint64_t received;             /* what `done` would be without debts */
     uint64_t limits[INTAKE_RANKS]; /* what the debts allowed `done` to be when a pass began or ended */
     bool has_deadlines;            /* some debt had one at the end of the last pass */
-    struct link debts;             /* oldest first */
+    bool awaits_replicas;          /* see intake_set_awaits_replicas */
+    struct link held;              /* struct intake_conn that may need a debt */
+    struct link debts;             /* those that have one */
     struct io_sleep_watcher watcher;
 };
 
 void intake_init(struct shard *shard);
+
+/* Says whether replies wait for the acknowledgements of replicas, which may never come (I3). For the baton holder. */
+static inline void intake_set_awaits_replicas(struct shard *shard, bool awaits) {
+    shard->intake->awaits_replicas = awaits;
+}
 
 /* ---- the event loop ---- */
 
@@ -99,28 +88,6 @@ static inline void intake_end_pass(struct shard *shard) {
         intake__end_pass(shard);
 }
 
-/* ---- connections ---- */
-
-/* The connection's state, which is allocated if necessary. */
-struct intake_conn *intake_conn_get(struct conn *conn);
-
-/* Gives the connection a debt, unless it has one, because one of its next `commands` commands announces it. */
-void intake_owe(struct shard *shard, struct conn *conn, int commands);
-
-/* The connection's command that may block has been routed. This ends its debt. */
-void intake_note_blocking(struct conn *conn);
-
-/* A command that subscribes has been routed. It takes effect when it replies. */
-void intake_note_subscribing(struct conn *conn);
-
-/* The connection is held for a move to another shard, or has arrived. Its input stays unread meanwhile, so it gets a
- * debt. Its wait, if any, is cancelled. For the baton holder. */
-void intake_note_moving(struct shard *shard, struct conn *conn);
-
-/* Ends the debt and the wait of a connection that is closing or leaving its shard, and frees its state. For the baton
- * holder. */
-void intake_forget(struct conn *conn);
-
 /* ---- other shards; on the observer's own thread ---- */
 
 /* The first pass that is sure to receive all input that has reached the shard so far. */
@@ -133,4 +100,4 @@ bool intake_has_reached(struct shard *observed, enum intake_rank rank, uint64_t 
 void intake_request_wake(const struct shard *observer, struct shard *observed);
 
 /* True if the calling shard has itself nothing left to take in, apart from the input that it is dispatching. */
-bool intake_is_up_to_date(const struct shard *shard);
+bool intake_is_up_to_date(struct shard *shard);

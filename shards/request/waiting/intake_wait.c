@@ -74,6 +74,7 @@ static struct shard *intake_wait_find_behind(struct shard *shard, enum intake_ra
 
 bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_rank rank) {
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
+    intake_debt_find(shard);
     if (fence->begun_iteration == shard->iteration && intake_has_debts(shard)) {
         intake_wait_look_at(shard, rank, shard->index); /* a debt may be newer than the fence */
         fence->cleared_iteration = 0;
@@ -91,15 +92,18 @@ bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_r
     return true;
 }
 
-void intake_wait_suspend(struct shard *shard, struct conn *conn, enum intake_rank rank) {
+void intake_wait_join(struct shard *shard, struct intake_conn *c, enum intake_rank rank) {
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
-    struct intake_conn *c = intake_conn_get(conn);
     c->rank = rank;
-    c->waiting_bytes = conn->activity.net_in_bytes;
+    c->waiting_bytes = c->conn->activity.net_in_bytes;
     link_remove(&c->wait_link);
     link_push_back(fence->begun_iteration == shard->iteration ? &fence->waiting : &fence->next, /* I1 */
                    &c->wait_link);
     shard->intake_wait->is_running = true;
+}
+
+void intake_wait_suspend(struct shard *shard, struct conn *conn, enum intake_rank rank) {
+    intake_wait_join(shard, intake_conn_get(conn), rank);
     shard->engine.counters[COUNTER_intake_waits]++;
     conn_suspend(conn, SUSPEND_INTAKE);
     conn->is_waiting_for_turn = true; /* the wait is as short, so the socket is not paused either */

@@ -16,7 +16,7 @@
  * Functions are for the shard's own thread. */
 #pragma once
 
-#include "shards/request/waiting/intake.h"
+#include "shards/request/waiting/intake_debt.h"
 
 struct intake_fence {
     struct link waiting;        /* struct intake_conn; the fence is running unless this is empty */
@@ -43,6 +43,9 @@ bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_r
 
 /* Suspends the connection until its input is cleared. */
 void intake_wait_suspend(struct shard *shard, struct conn *conn, enum intake_rank rank);
+
+/* Moves a waiting connection to the fence of `rank`. */
+void intake_wait_join(struct shard *shard, struct intake_conn *c, enum intake_rank rank);
 
 /* True if a connection may be waiting. Otherwise the two functions below need not be called. */
 static inline bool intake_wait_is_running(const struct shard *shard) {

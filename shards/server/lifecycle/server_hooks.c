@@ -31,7 +31,7 @@
 #include "shards/request/stats/monitor.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/request/waiting/intake.h"
+#include "shards/request/waiting/intake_debt.h"
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/server.h"
 #include "shards/search/definitions/definitions.h"
@@ -144,7 +144,7 @@ static void server_conn_closing(struct conn *conn) {
     if (conn->activity.has_sent_shutdown && atomic_load(&shard->server->is_stopping))
         io_stream_keep_socket(&conn->stream); /* I4 of shutdown.c */
     blocking_conn_closing(conn);
-    intake_forget(conn);
+    intake_debt_forget(conn);
     server_conn_stop_pushes(conn);
     client_eviction_remove(conn);
 }
@@ -194,6 +194,7 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_commands = route_commands;
     shard->host.on_more_input = turn_admit_window;
     shard->host.on_deferred = conn_resume_soon;
+    shard->host.on_held = intake_debt_note_held;
     shard->host.assert_own_thread = server_assert_own_thread;
     shard->host.on_gone = server_conn_gone;
     shard->host.on_closing = server_conn_closing;

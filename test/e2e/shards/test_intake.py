@@ -10,7 +10,7 @@ from support import stall
 from support.matrix import BACKENDS
 from support.placement import client_on, keys_of
 from support.resp import encode, split_line
-from support.wait import let_time_pass, wait_for_blocked
+from support.wait import let_time_pass, wait_for_blocked, wait_until
 
 SHARDS = 3
 LATE, PROMPT = 1, 2  # the shards of the first client and of the second
@@ -75,6 +75,45 @@ def test_a_message_reaches_a_subscription_that_is_not_confirmed_yet(race, before
 
 def test_a_message_reaches_the_last_of_many_subscriptions(race):
     assert race.run(race.sends(*(f"SUBSCRIBE {i}" for i in range(500))), "PUBLISH 499 hello") == [1]
+
+
+LONG_PREFIXES = {
+    "many waits": [f"WATCH {OTHER}", f"GET {KEY}"] * 100,
+    "another subscription": ["SUBSCRIBE a", *["PING"] * 100],
+    "a message": ["PUBLISH a x", *[f"GET {KEY}", f"WATCH {OTHER}"] * 50],
+    "pops that do not block": [f"RPUSH {OTHER} x", f"BLPOP {OTHER} 0"] * 20,
+}
+
+
+@pytest.mark.parametrize("before", LONG_PREFIXES)
+def test_a_message_reaches_a_subscription_at_the_end_of_a_short_pipeline(race, before):
+    assert race.run(race.sends(*LONG_PREFIXES[before], "SUBSCRIBE news"), "PUBLISH news hello") == [1]
+
+
+def test_a_message_reaches_the_last_of_16_kib_of_inline_subscriptions(race):
+    commands = b"".join(b"SUBSCRIBE %d\n" % i for i in range(1100))
+    assert race.run(lambda: race.first.send_raw(commands), "PUBLISH 1099 hello") == [1]
+
+
+def test_a_message_reaches_a_subscription_behind_a_slow_command_on_a_shard_without_clients(new_server, backend):
+    server = new_server(shards=SHARDS + 1, backend=backend, args=stall.ARGS)
+    race, slow = Race(server), SHARDS
+    wait_until(lambda: len(race.observer("CLIENT", "LIST").splitlines()) == 3)
+    with stall.stalled(server, slow):
+        send(race.first, [f"GET {keys_of(slow, server.shards, 1)[0]}", "SUBSCRIBE news"])
+        race.second.send("PUBLISH", "news", "hello")
+        let_time_pass(0.05, "the command is slow")
+    assert race.second.reply() == 1
+
+
+def test_a_subscription_that_arrives_while_its_client_waits_to_publish_does_not_hang(race):
+    with stall.stalled(race.server, LATE):
+        race.first.send("PING")
+        race.second.send("PUBLISH", "news", "first")
+        stall.settle(race.observer)
+        send(race.second, ["PUBLISH news second", *["PING"] * 40, "SUBSCRIBE news"])
+        stall.settle(race.observer)
+    assert race.observer("PUBLISH", "news", "third") == 1
 
 
 def test_a_message_does_not_count_a_subscriber_that_has_disconnected(race):
@@ -165,3 +204,13 @@ def test_a_shard_whose_worker_has_blocked_late_is_not_waited_for(race):
 
 def test_a_subscription_behind_a_command_that_never_ends_does_not_stop_publishers(race):
     assert race.run(race.sends("SET k v", "WAIT 1 0", "SUBSCRIBE news"), "PUBLISH news hello") == [0]
+
+
+def test_a_subscription_behind_a_write_that_no_replica_acknowledges_does_not_stop_publishers(race, new_server):
+    replica = new_server(shards=1, args={"replicaof": f"127.0.0.1 {race.server.port}"})
+    race.observer("CONFIG", "SET", "min-replicas-to-ack", 1)
+    wait_until(lambda: race.observer("SET", OTHER, "v") == "OK")
+    with stall.stalled(replica, 0):
+        send(race.first, [f"SET {KEY} v", "SUBSCRIBE news"])
+        assert race.second("PUBLISH", "news", "hello") == 0
+        assert race.first.is_silent(0.001)
