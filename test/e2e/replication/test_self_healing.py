@@ -381,7 +381,8 @@ def test_a_crash_does_not_empty_a_cache_whose_setting_is_turned_off(site, restar
 
 
 def test_the_setting_of_a_restarted_replica_holds_up_no_failover_without_a_group(site):
-    old, new, restarted = (site.add_data(f"min-replicas-to-ack {value}", program=None) for value in (0, 1, 1))
+    old, new = (site.add_data(f"min-replicas-to-ack {value}", program=None) for value in (0, 1))
+    restarted = site.add_data("min-replicas-to-ack 1", "replica-priority 0", program=None)  # it returns without the write
     site.add_sentinel(quorum=1)
     site.wait_for_discovery()
     assert write_to_all(old, 2) == 1
