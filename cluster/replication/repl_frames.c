@@ -123,9 +123,9 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
     reader->line_bytes += used;
     enum segment_parse_result result =
         segment_parse_frame(bytes_of(reader->line, reader->line_bytes), &frame, &line_bytes);
-    if (result == SEGMENT_MORE)
+    if (result == SEGMENT_MORE && reader->line_bytes < sizeof reader->line)
         return used;
-    if (result == SEGMENT_BAD || (!is_valid_effects(reader, &frame) && !is_valid_block(reader, &frame))) {
+    if (result != SEGMENT_LINE || (!is_valid_effects(reader, &frame) && !is_valid_block(reader, &frame))) {
         reader->error = "a frame is malformed";
         return used;
     }

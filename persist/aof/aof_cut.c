@@ -199,6 +199,7 @@ struct cut_write {
 
 struct cut_writes {
     struct DYNARRAY(struct cut_write) list;
+    struct DYNARRAY(struct segment_ticket_word) durable; /* all that the writes name */
     uint64_t base; /* no write after the last common marker has this ticket or a lower one */
 };
 
@@ -213,6 +214,14 @@ static uint64_t cut_find_base(const struct segment_scan *scans, unsigned count, 
     return base == UINT64_MAX ? 0 : base;
 }
 
+static void cut_add_durable(struct cut_writes *writes, const struct segment_reader *r) {
+    size_t line_bytes = r->next - r->at - r->payload.len;
+    struct bytes line = bytes_of(r->payload.ptr - line_bytes, line_bytes);
+    for (struct segment_ticket_word word;
+         r->frame.durable_ticket != 0 && segment_take_ticket_word(&line, &word);)
+        DYNARRAY_PUSH(&writes->durable, word);
+}
+
 /* Adds the writes of segment k whose ticket is above the base. Some may precede the common marker. */
 static enum err cut_read_writes(struct segment_reader *r, const struct segment_scan *scan, unsigned k,
                                 struct cut_writes *writes) {
@@ -224,6 +233,7 @@ static enum err cut_read_writes(struct segment_reader *r, const struct segment_s
         enum err e = cut_next_frame(r);
         if (e != ERR_OK)
             return e;
+        cut_add_durable(writes, r);
         if (r->frame.ticket > writes->base)
             DYNARRAY_PUSH(&writes->list, (struct cut_write){r->frame.ticket, r->frame.seq, k});
         else if (is_at_end_of_write && r->frame.kind == SEGMENT_MARKER)
@@ -247,6 +257,21 @@ static uint64_t cut_at_gap(struct cut_writes *writes, struct cut_limit *limits) 
     for (size_t i = 0; i < writes->list.count && writes->list.items[i].ticket == gap; i++, gap++)
         limits[writes->list.items[i].segment].seq = writes->list.items[i].seq;
     return gap;
+}
+
+/* True if a write names a ticket as durable that is missing. The list must be sorted. */
+static bool cut_lacks_named(const struct cut_writes *writes, uint64_t gap) {
+    for (size_t i = 0; i < writes->durable.count; i++) {
+        struct segment_ticket_word word = writes->durable.items[i];
+        for (; word.bits != 0; word.bits &= word.bits - 1) {
+            struct cut_write key = {.ticket = word.index * 64 + (unsigned)__builtin_ctzll(word.bits)};
+            if (key.ticket >= gap &&
+                (writes->list.count == 0 ||
+                 !bsearch(&key, writes->list.items, writes->list.count, sizeof key, cut_compare_writes)))
+                return true;
+        }
+    }
+    return false;
 }
 
 /* True if the tail table says for each segment where it ends. */
@@ -277,12 +302,14 @@ static enum err cut_find_limits(struct segment_reader *readers, const struct seg
         durable = MAX_OF(scans[k].durable_ticket, durable);
     }
     uint64_t gap = cut_at_gap(&writes, limits);
+    bool has_all_durable = durable < gap && !cut_lacks_named(&writes, gap);
     for (unsigned k = 0; k < count; k++) {
-        limits[k].keeps_always = durable < gap;
+        limits[k].keeps_always = has_all_durable;
         if (epoch == 0) /* a segment without a marker may lack lower tickets than the base */
             limits[k].seq = 0;
     }
     DYNARRAY_DEINIT(&writes.list);
+    DYNARRAY_DEINIT(&writes.durable);
     return e;
 }
 

@@ -12,7 +12,7 @@
  *   1. only the valid frames of each segment;
  *   2. all of them if nothing that was written is missing: after a process crash (tail_table.h), or with one segment.
  *      Otherwise it keeps those up to the last epoch marker that all segments have, and the writes before the first
- *      missing ticket. If no frame shows that this ticket was durable, it also keeps the unbroken run of frames after
+ *      missing ticket. Unless a frame names a missing write as durable, it also keeps the unbroken run of frames after
  *      them that were written under appendfsync always. In every case a segment ends before a marker that declares a
  *      missing marker durable on all shards;
  *   3. of these, only the frames before the first part or beginning of a transaction whose parts are not all kept.

@@ -88,9 +88,9 @@ uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, st
 static void writer_add_ticket(struct aof_writer *w) {
     if (!w->needs_ticket || w->ops->take_ticket == NULL)
         return;
-    uint64_t durable = 0, ticket = w->ops->take_ticket(w, w->is_last_always, &durable);
-    if (ticket != 0)
-        segment_add_ticket(&w->fill, w->last, ticket, durable);
+    struct segment_ticket ticket;
+    if (w->ops->take_ticket(w, w->is_last_always, &ticket))
+        segment_add_ticket(&w->fill, w->last, &ticket);
     w->needs_ticket = false;
 }
 
@@ -223,7 +223,7 @@ static void writer_preallocate(struct aof_writer *w) {
 
 /* True if the next write would overlap the range that is being zeroed (I6). */
 static bool writer_must_wait_for_prealloc(const struct aof_writer *w) {
-    size_t len = w->flight.len ? w->flight.len : w->fill.len + SEGMENT_LINE_MAX; /* with its ticket */
+    size_t len = w->flight.len ? w->flight.len : w->fill.len + SEGMENT_LONG_LINE_MAX; /* with its ticket */
     return w->is_growing && w->offset + len > w->grow.offset;
 }
 

@@ -33,9 +33,9 @@ struct aof_writer_ops {
     void (*on_fault)(struct aof_writer *writer);
     /* Reports an operation's duration, from submission to the event loop iteration that saw it complete. */
     void (*on_latency)(struct aof_writer *writer, enum io_file_kind kind, int64_t ns);
-    /* Optional. Called just before frames other than markers are written; the last is number `appended`. Returns their
-     * ticket (aof_cut.h), or 0. With `is_always`, it also sets *durable_ticket. */
-    uint64_t (*take_ticket)(struct aof_writer *writer, bool is_always, uint64_t *durable_ticket);
+    /* Optional. Called just before frames other than markers are written; the last is number `appended`. Outputs their
+     * ticket (aof_cut.h), or returns false if they need none. With `is_always`, it names the durable writes. */
+    bool (*take_ticket)(struct aof_writer *writer, bool is_always, struct segment_ticket *ticket_out);
 };
 
 struct aof_writer {

@@ -12,7 +12,8 @@
  *   #m SEQ BYTES KNOWN EPOCH SETTLED TIME SUM       epoch marker, with aof-timestamp-enabled
  *
  * Any frame but a marker may have one more field before SUM: APPLIED. Three optional fields with a sign follow, in this
- * order: ^ISSUED in a marker, +TICKET, and =DURABLE after a ticket. No optional field is 0.
+ * order: ^ISSUED in a marker, +TICKET, and =DURABLE after a ticket. No optional field is 0. Pairs of
+ * &INDEX BITS may follow DURABLE.
  * The letter is upper case when the frame was written under appendfsync always. SUM has 16 digits.
  *
  *   I1  SUM = XXH3(line up to and including the space before SUM, seed XXH3(payload, seed segment id)).
@@ -151,10 +152,24 @@ struct segment_place segment_put_frame(struct buf *to, uint64_t segment_id, cons
     return place;
 }
 
-void segment_add_ticket(struct buf *frames, struct segment_place last, uint64_t ticket,
-                        uint64_t durable_ticket) {
-    char fields[SEGMENT_LINE_MAX];
-    char *end = segment_write_signed(segment_write_signed(fields, '+', ticket), '=', durable_ticket);
+void segment_ticket_add_durable(struct segment_ticket *ticket, uint64_t durable) {
+    unsigned at = 0;
+    while (at < ticket->word_count && ticket->words[at].index != durable / 64)
+        at++;
+    must(at < COUNT_OF(ticket->words));
+    if (at == ticket->word_count)
+        ticket->words[ticket->word_count++] = (struct segment_ticket_word){.index = durable / 64};
+    ticket->words[at].bits |= UINT64_C(1) << durable % 64;
+}
+
+void segment_add_ticket(struct buf *frames, struct segment_place last, const struct segment_ticket *ticket) {
+    char fields[SEGMENT_LONG_LINE_MAX];
+    char *end = segment_write_signed(segment_write_signed(fields, '+', ticket->number), '=', ticket->durable);
+    dcheck(ticket->durable != 0 || ticket->word_count == 0);
+    for (unsigned i = 0; i < ticket->word_count; i++) {
+        *end++ = '&';
+        end = segment_write_hex(segment_write_hex(end, ticket->words[i].index), ticket->words[i].bits);
+    }
     size_t added = (size_t)(end - fields);
     (void)buf_room(frames, added);
     char *at = frames->ptr + last.sum_at;
@@ -200,6 +215,11 @@ static bool segment_read_signed(struct segment_cursor *c, char sign, uint64_t *v
         return true;
     c->at++;
     return segment_read_hex(c, value_out) && *value_out != 0;
+}
+
+static bool segment_read_word(struct segment_cursor *c, struct segment_ticket_word *word_out) {
+    return *c->at++ == '&' && segment_read_hex(c, &word_out->index) && word_out->index <= UINT64_MAX / 64 &&
+           segment_read_hex(c, &word_out->bits);
 }
 
 static bool segment_read_set(struct segment_cursor *c, struct shard_set *set_out) {
@@ -292,6 +312,9 @@ enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_
     *frame_out = f;
     *line_bytes_out = 0;
     enum segment_parse_result found = segment_open_line(data, SEGMENT_LINE_MAX, &c, line_bytes_out);
+    if (found == SEGMENT_BAD && data.ptr[0] == '#' &&
+        memchr(data.ptr, '&', MIN_OF(data.len, SEGMENT_LINE_MAX)))
+        found = segment_open_line(data, SEGMENT_LONG_LINE_MAX, &c, line_bytes_out);
     if (found != SEGMENT_LINE)
         return found;
     if (!segment_read_kind(&c, &f) || !segment_read_hex(&c, &f.seq) ||
@@ -307,10 +330,22 @@ enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_
         ok = ok && segment_read_optional(&c, &f.applied);
     ok = ok && segment_read_signed(&c, '+', &f.ticket) &&
          (f.ticket == 0 || segment_read_signed(&c, '=', &f.durable_ticket));
+    for (struct segment_ticket_word word; ok && f.durable_ticket != 0 && c.at != c.end;)
+        ok = segment_read_word(&c, &word);
     if (!ok || c.at != c.end || (f.kind == SEGMENT_BEGIN && f.payload_bytes != 0))
         return SEGMENT_BAD;
     *frame_out = f;
     return SEGMENT_LINE;
+}
+
+bool segment_take_ticket_word(struct bytes *line, struct segment_ticket_word *word_out) {
+    struct segment_cursor c = {memchr(line->ptr, '&', line->len), line->ptr + line->len};
+    *word_out = (struct segment_ticket_word){};
+    if (c.at == NULL)
+        return false;
+    must(segment_read_word(&c, word_out));
+    *line = bytes_of(c.at, (size_t)(c.end - c.at));
+    return true;
 }
 
 bool segment_verify(uint64_t segment_id, struct bytes line, struct bytes payload) {

@@ -20,7 +20,8 @@
 enum {
     SEGMENT_VERSION = 2,      /* version 1 has no tickets */
     SEGMENT_HEADER_MAX = 160, /* maximum length of the header line */
-    SEGMENT_LINE_MAX = 256,   /* maximum length of an annotation line */
+    SEGMENT_LINE_MAX = 256,   /* maximum length of an annotation line without words of tickets */
+    SEGMENT_LONG_LINE_MAX = SEGMENT_LINE_MAX + 35 * SHARDS_MAX, /* and with them */
 };
 
 struct segment_header {
@@ -59,6 +60,20 @@ struct segment_frame {
     uint64_t durable_ticket; /* all writes up to this ticket were durable */
 };
 
+/* What a write to a segment says about itself and the writes to the others. */
+struct segment_ticket {
+    uint64_t number;
+    uint64_t durable; /* all writes up to this ticket were durable; 0: not stated */
+    /* Higher tickets that were durable too: 64 * index + n for each bit n. */
+    unsigned word_count;
+    struct segment_ticket_word {
+        uint64_t index, bits;
+    } words[SHARDS_MAX];
+};
+
+/* Adds a ticket to the words, which take at least SHARDS_MAX. */
+void segment_ticket_add_durable(struct segment_ticket *ticket, uint64_t durable);
+
 /* Where a frame's checksum is in a buffer, and what is needed to compute it again. */
 struct segment_place {
     size_t line_at, sum_at;
@@ -79,9 +94,8 @@ bool segment_parse_header(struct bytes data, struct segment_header *header_out, 
 struct segment_place segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
                                        struct bytes payload);
 
-/* Adds a ticket, and `durable_ticket` unless that is 0, to the last frame of `frames`, which has none yet. */
-void segment_add_ticket(struct buf *frames, struct segment_place last, uint64_t ticket,
-                        uint64_t durable_ticket);
+/* Adds a ticket to the last frame of `frames`, which has none yet. It may have words only if it has `durable`. */
+void segment_add_ticket(struct buf *frames, struct segment_place last, const struct segment_ticket *ticket);
 
 /* Like segment_put_frame, but appends only the annotation line. The caller must write `payload` directly after it. */
 struct segment_place segment_put_line(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
@@ -96,6 +110,10 @@ enum segment_parse_result {
 /* Parses the annotation line at the start of `data`. */
 enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_frame *frame_out,
                                               size_t *line_bytes_out);
+
+/* Consumes `line` through its next word of tickets. Returns false if there is none. The line must have been accepted by
+ * segment_parse_frame. */
+bool segment_take_ticket_word(struct bytes *line, struct segment_ticket_word *word_out);
 
 /* True if the checksum matches. `line` must have been accepted by segment_parse_frame. */
 bool segment_verify(uint64_t segment_id, struct bytes line, struct bytes payload);

@@ -128,7 +128,7 @@ enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked,
     if (r->on_chunk && ++r->frames_read % SEGMENT_CHUNK_FRAMES == 0)
         *fault_out = r->on_chunk(r->ctx);
     if (*fault_out == ERR_OK)
-        *fault_out = reader_view(r, r->next, SEGMENT_LINE_MAX, &view);
+        *fault_out = reader_view(r, r->next, SEGMENT_LONG_LINE_MAX, &view);
     if (*fault_out != ERR_OK)
         return SEGMENT_READ_FAULT;
     if (segment_parse_frame(view, &frame, &line_bytes) != SEGMENT_LINE)
@@ -233,7 +233,7 @@ bool segment_reader_search(struct segment_reader *r, bool *gave_up_out, enum err
         *fault_out = reader_find_annotation(r, at, &at);
         if (*fault_out != ERR_OK || at >= r->limit)
             return false;
-        *fault_out = reader_view(r, at, SEGMENT_LINE_MAX, &view);
+        *fault_out = reader_view(r, at, SEGMENT_LONG_LINE_MAX, &view);
         if (*fault_out != ERR_OK)
             return false;
         if (segment_parse_frame(view, &frame, &line_bytes) != SEGMENT_LINE ||

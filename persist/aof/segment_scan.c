@@ -65,7 +65,7 @@ static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *
 
 /* Sets s->rest from the bytes of the invalid frame at s->end alone. *is_zero_out: it begins with a zero byte. */
 static enum err scan_classify_frame(struct segment_reader *r, struct segment_scan *s, bool *is_zero_out) {
-    char line[SEGMENT_LINE_MAX];
+    char line[SEGMENT_LONG_LINE_MAX];
     struct segment_frame frame;
     size_t got = 0, line_bytes = 0;
     uint64_t left = (s->has_always ? s->size : r->size) - s->end;

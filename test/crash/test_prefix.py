@@ -125,6 +125,32 @@ def test_a_copy_has_a_prefix_with_all_that_preceded_it(new_server, tmp_path, pol
         restored.kill()
 
 
+def find_aof_thread(server, key):
+    """The thread that writes and syncs the segment of this key. All segments must have their space already."""
+    def written():
+        return {task: int((task / "io").read_text().split()[3]) for task in stall.threads_named(server, "basalt-aof")}
+    stall.wait_until_idle(server)
+    before = written()
+    assert server.client()("SET", key, "x" * 100_000) == "OK"
+    return max(written().items(), key=lambda item: item[1] - before.get(item[0], 0))[0]
+
+
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
+def test_a_copy_has_a_prefix_while_one_shard_waits_for_its_fsync(new_server, tmp_path):
+    """That write is missing, as after a power cut. But so is the job, which was durable."""
+    server = new_server(shards=SHARDS, args=AOF | {"appendfsync": "always", "hz": 1})
+    client, waiting, observer = client_on(server, 0), client_on(server, 3), client_on(server, 3)
+    assert [client("MSET", EARLY, 1, JOB, 1, QUEUE, 1, OTHER, 1), client("DEL", JOB, QUEUE)] == ["OK", 2]
+    with stall.task_stalled(find_aof_thread(server, OTHER)):
+        early = segment(server, 1).read_bytes()
+        waiting.send("SET", OTHER, 2)
+        stall.settle(observer)
+        assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
+        shutil.copytree(server.data_dir / "appendonlydir", tmp_path / "appendonlydir")
+    (tmp_path / "appendonlydir" / segment(server, 1).name).write_bytes(early)
+    assert keys_in(new_server(shards=SHARDS, data_dir=tmp_path, args=AOF).client()) == as_bytes(EARLY, OTHER)
+
+
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("is_listed_early", [True, False])
 def test_a_copy_during_which_a_rewrite_begins_has_a_prefix(new_server, tmp_path, is_listed_early):

@@ -20,11 +20,19 @@ def stalled(server, shard):
     return thread_stalled(server, f"shard-{shard}")
 
 
-@contextlib.contextmanager
+def threads_named(server, name):
+    """Their directories in /proc."""
+    return [task for task in Path(f"/proc/{server.process.pid}/task").iterdir() if (task / "comm").read_text().strip() == name]
+
+
 def thread_stalled(server, name):
     """A context in which the thread of that name does nothing."""
-    tasks = Path(f"/proc/{server.process.pid}/task").iterdir()
-    task = next(task for task in tasks if (task / "comm").read_text().strip() == name)
+    return task_stalled(threads_named(server, name)[0])
+
+
+@contextlib.contextmanager
+def task_stalled(task):
+    """A context in which one of `threads_named` does nothing."""
     thread = int(task.name)
     wait_until(lambda: (task / "stat").read_text().split()[2] == "S")  # asleep, so it holds nothing that others need
     if LIBC.ptrace(PTRACE_SEIZE, thread, None, None) != 0:

@@ -175,14 +175,12 @@ struct aof_sizes aof_sizes(const struct shard *shard) {
 }
 
 /* A single segment is the serial order, and needs no tickets. */
-static uint64_t take_ticket(struct aof_writer *writer, bool is_always, uint64_t *durable_ticket) {
+static bool take_ticket(struct aof_writer *writer, bool is_always, struct segment_ticket *ticket_out) {
     struct ticket_holder *tickets = &CONTAINER_OF(writer, struct aof, writer)->tickets;
     if (tickets->shard_count == 1)
-        return 0;
-    uint64_t ticket = ticket_take(tickets, writer->appended);
-    if (is_always)
-        *durable_ticket = ticket_find_durable(tickets, ticket);
-    return ticket;
+        return false;
+    ticket_take(tickets, writer->appended, is_always, ticket_out);
+    return true;
 }
 
 static const struct aof_writer_ops writer_ops = {on_writer_progress, on_writer_error, on_writer_latency,
@@ -337,7 +335,7 @@ void aof__free(struct aof *aof) {
         gate_cause_set(shard->server, GATE_CAUSE_AOF, false);
     aof_journal_close(aof->journal_queue, aof->writer.durable);
     aof_writer_close(&aof->writer);
-    ticket_note_durable(&aof->tickets, UINT64_MAX);
+    ticket_end_segment(&aof->tickets);
     DYNARRAY_DEINIT(&aof->frame_cuts);
     mem_free(aof);
     shard->aof = NULL;

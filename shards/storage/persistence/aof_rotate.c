@@ -103,7 +103,7 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     aof_journal_close(aof->journal_queue, aof->writer.durable);
     aof->journal_queue = next->queue;
     aof_writer_close(&aof->writer);
-    ticket_note_durable(&aof->tickets, UINT64_MAX);
+    ticket_end_segment(&aof->tickets);
     aof_writer_open(&aof->writer, &writer);
     atomic_store_explicit(&shard->aof_status->file_bytes, aof->writer.offset, memory_order_relaxed);
     aof->generation = next->generation;

@@ -15,31 +15,48 @@ uint64_t ticket_last(const struct ticket_holder *holder) {
     return atomic_load(&holder->counter->last);
 }
 
-uint64_t ticket_take(struct ticket_holder *holder, uint64_t seq) {
-    struct ticket_span *span = holder->oldest.first == 0 ? &holder->oldest : &holder->later;
-    if (span == &holder->oldest)
-        atomic_store(&holder->counter->undurable[holder->shard], ticket_last(holder) + 1); /* I1 */
-    uint64_t ticket = atomic_fetch_add(&holder->counter->last, 1) + 1;
-    if (span->first == 0)
-        span->first = ticket;
-    span->seq = seq;
-    return ticket;
-}
-
-uint64_t ticket_find_durable(const struct ticket_holder *holder, uint64_t own) {
-    uint64_t lowest = own;
+static void ticket_name_durable(const struct ticket_holder *holder, struct segment_ticket *ticket) {
+    uint64_t lowest = ticket->number;
     for (unsigned i = 0; i < holder->shard_count; i++) {
-        uint64_t undurable = atomic_load(&holder->counter->undurable[i]);
+        uint64_t undurable = atomic_load(&holder->counter->shards[i].undurable);
         if (undurable != 0)
             lowest = MIN_OF(undurable, lowest);
     }
-    return lowest - 1;
+    ticket->durable = lowest - 1;
+    for (unsigned i = 0; i < holder->shard_count; i++) {
+        uint64_t durable = atomic_load(&holder->counter->shards[i].durable);
+        if (durable > ticket->durable && i != holder->shard)
+            segment_ticket_add_durable(ticket, durable);
+    }
+}
+
+void ticket_take(struct ticket_holder *holder, uint64_t seq, bool is_always,
+                 struct segment_ticket *ticket_out) {
+    if (holder->spans.count == 0)
+        atomic_store(&holder->counter->shards[holder->shard].undurable, ticket_last(holder) + 1); /* I1 */
+    uint64_t ticket = atomic_fetch_add(&holder->counter->last, 1) + 1;
+    uint64_t first = is_always || holder->spans.count < 2 ? ticket : DYNARRAY_POP(&holder->spans).first;
+    DYNARRAY_PUSH(&holder->spans, (struct ticket_span){first, ticket, seq});
+    ticket_out->number = ticket;
+    ticket_out->durable = 0;
+    ticket_out->word_count = 0;
+    if (is_always)
+        ticket_name_durable(holder, ticket_out);
 }
 
 void ticket_note_durable(struct ticket_holder *holder, uint64_t seq) {
-    if (holder->oldest.first == 0 || seq < holder->oldest.seq)
+    size_t count = 0;
+    while (count < holder->spans.count && holder->spans.items[count].seq <= seq)
+        count++;
+    if (count == 0)
         return;
-    holder->oldest = seq < holder->later.seq ? holder->later : (struct ticket_span){};
-    holder->later = (struct ticket_span){};
-    atomic_store(&holder->counter->undurable[holder->shard], holder->oldest.first);
+    atomic_store(&holder->counter->shards[holder->shard].durable, holder->spans.items[count - 1].last);
+    DYNARRAY_DROP_FRONT(&holder->spans, count);
+    atomic_store(&holder->counter->shards[holder->shard].undurable,
+                 holder->spans.count != 0 ? holder->spans.items[0].first : 0);
+}
+
+void ticket_end_segment(struct ticket_holder *holder) {
+    DYNARRAY_DEINIT(&holder->spans);
+    atomic_store(&holder->counter->shards[holder->shard].undurable, 0);
 }

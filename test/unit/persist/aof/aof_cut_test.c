@@ -185,6 +185,7 @@ enum { TICKET_WRITES = 24 };
 /* Segments whose writes have one frame each, and the offset at which each frame ends. */
 struct ticket_run {
     uint64_t ticket, durable_ticket;
+    uint64_t named_ticket; /* a higher one that is durable; 0: none */
     struct buf texts[SHARDS];
     size_t ends[SHARDS][2 * TICKET_WRITES + 2];
     unsigned frames[SHARDS];
@@ -196,8 +197,14 @@ static void run_put(struct ticket_run *run, unsigned k, struct segment_frame fra
     frame.seq = ++run->frames[k];
     frame.is_always = run->is_always;
     struct segment_place place = segment_put_frame(&run->texts[k], 7 + k, &frame, BYTES_NONE);
-    if (frame.kind != SEGMENT_MARKER)
-        segment_add_ticket(&run->texts[k], place, ++run->ticket, run->is_always ? run->durable_ticket : 0);
+    struct segment_ticket ticket = {.number = run->ticket + 1,
+                                    .durable = run->is_always ? run->durable_ticket : 0};
+    if (run->named_ticket != 0)
+        segment_ticket_add_durable(&ticket, run->named_ticket);
+    if (frame.kind != SEGMENT_MARKER) {
+        segment_add_ticket(&run->texts[k], place, &ticket);
+        run->ticket++;
+    }
     run->ends[k][frame.seq] = run->texts[k].len;
 }
 
@@ -275,6 +282,7 @@ Test(aof_cut, under_always_a_write_that_was_not_durable_takes_no_later_one_with_
     for (unsigned i = 0; i < 2 * (SHARDS - 1); i++) {
         unsigned k = 1 + i % (SHARDS - 1);
         run_put(&run, k, (struct segment_frame){.kind = SEGMENT_EFFECTS});
+        run.named_ticket = run.ticket;
         present[k] = run.frames[k];
     }
     present[0] = 1;

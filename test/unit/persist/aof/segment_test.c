@@ -42,7 +42,8 @@ Test(segment, golden_bytes) {
                       effects);
     struct segment_frame marker = {
         .kind = SEGMENT_MARKER, .is_always = true, .seq = 3, .epoch = 2, .issued = 26};
-    segment_add_ticket(&b, segment_put_frame(&b, id, &marker, BYTES_NONE), 28, 25);
+    segment_add_ticket(&b, segment_put_frame(&b, id, &marker, BYTES_NONE),
+                       &(struct segment_ticket){.number = 28, .durable = 25});
     struct bytes wanted =
         BYTES_LIT("#BASALT-SEGMENT 2 7d6600111370d9bb 1 0 2 46341c9d92cd91a9\r\n"
                   "#m 1 0 0 1 0 5efa64ee38074f84\r\n"
@@ -157,6 +158,26 @@ Test(segment, tells_incomplete_lines_from_malformed_ones) {
     char endless[SEGMENT_LINE_MAX];
     memset(endless, '#', sizeof endless);
     cr_assert_eq(segment_parse_frame(bytes_of(endless, sizeof endless), &f, &line_bytes), SEGMENT_BAD);
+}
+
+Test(segment, the_longest_line_names_one_durable_ticket_for_each_shard) {
+    struct segment_ticket ticket = {.number = UINT64_MAX, .durable = UINT64_MAX / 2};
+    struct segment_ticket_word word;
+    struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = 1};
+    struct buf b = {};
+    size_t line_bytes;
+    for (uint64_t i = 0; i < SHARDS_MAX; i++)
+        segment_ticket_add_durable(&ticket, UINT64_MAX - 64 * i);
+    segment_add_ticket(&b, segment_put_frame(&b, id, &frame, BYTES_NONE), &ticket);
+    struct bytes line = buf_bytes(&b);
+    cr_assert_eq(segment_parse_frame(bytes_of(line.ptr, line.len - 1), &frame, &line_bytes), SEGMENT_MORE);
+    cr_assert_eq(segment_parse_frame(line, &frame, &line_bytes), SEGMENT_LINE);
+    cr_assert(line_bytes == line.len && segment_verify(id, line, BYTES_NONE));
+    for (uint64_t i = 0; i < SHARDS_MAX; i++)
+        cr_assert(segment_take_ticket_word(&line, &word) && word.index == UINT64_MAX / 64 - i &&
+                  word.bits == UINT64_C(1) << 63);
+    cr_assert_not(segment_take_ticket_word(&line, &word));
+    buf_deinit(&b);
 }
 
 Test(segment, a_header_with_any_bit_flipped_is_refused) {
