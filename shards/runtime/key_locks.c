@@ -90,11 +90,6 @@ bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const st
     return first && first->waiter == waiter;
 }
 
-bool key_locks_is_borrowed(const struct key_locks *locks, uint64_t hash) {
-    const struct lock_entry *first = key_locks_find(locks, hash);
-    return first && first->waiter->use == LOCK_USE_BORROW;
-}
-
 uint64_t key_locks_hash(const struct lock_entry *entry) {
     return entry->node.hash;
 }

@@ -131,9 +131,6 @@ bool key_locks_is_awaited(const struct key_locks *locks, const struct lock_waite
 /* True if the waiter heads the queue of this key. */
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter);
 
-/* True if the key's queue is headed by a waiter with LOCK_USE_BORROW. */
-bool key_locks_is_borrowed(const struct key_locks *locks, uint64_t hash);
-
 /* The hash of the key whose queue the entry is in. */
 uint64_t key_locks_hash(const struct lock_entry *entry);
 

@@ -74,6 +74,40 @@ static void add_random_workloads(struct harness *h) {
         harness_add_workload(h, harness_workloads[0], 40);
 }
 
+/* Adds workloads beside which others may run. */
+static void add_shared_workloads(struct harness *h) {
+    if (is_walking(h->seed)) {
+        harness_add_workload(h, &workload_walks, 20);
+        harness_add_workload(h, h->seed % 8 == 0 ? &workload_counters : &workload_registers, 10);
+        return;
+    }
+    if (h->seed % SHARDS_SERIES_ONE_IN == 0 || h->seed % SHARDS_SERIES_ONE_IN == 4) {
+        bool has_replica = h->seed % SHARDS_REPLICA_ONE_IN == 0;
+        harness_add_workload(h, has_replica ? &workload_series_with_replica : &workload_series, 20);
+        harness_add_workload(h, &workload_registers, 10);
+        return;
+    }
+    if (h->seed % SHARDS_SEARCH_ONE_IN == 8) {
+        harness_add_workload(h, &workload_search, 15);
+        harness_add_workload(h, &workload_registers, 10);
+        return;
+    }
+    if (h->seed % 10 == 9) {
+        harness_add_workload(h, &workload_cache, 40);
+        return;
+    }
+    if (rng_below(&h->rng, 3) == 0) {
+        add_transaction_workloads(h);
+        return;
+    }
+    if (rng_below(&h->rng, 4) == 0) { /* emphasize message ordering */
+        harness_add_workload(h, &workload_causal, 60);
+        harness_add_workload(h, &workload_registers, 60);
+        return;
+    }
+    add_random_workloads(h);
+}
+
 /* Returns false if the workloads must run alone. */
 static bool add_workloads(struct harness *h) {
     if (h->options.is_cluster) {
@@ -120,36 +154,7 @@ static bool add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_handover, 20);
         return false;
     }
-    if (is_walking(h->seed)) {
-        harness_add_workload(h, &workload_walks, 20);
-        harness_add_workload(h, h->seed % 8 == 0 ? &workload_counters : &workload_registers, 10);
-        return true;
-    }
-    if (h->seed % SHARDS_SERIES_ONE_IN == 0 || h->seed % SHARDS_SERIES_ONE_IN == 4) {
-        bool has_replica = h->seed % SHARDS_REPLICA_ONE_IN == 0;
-        harness_add_workload(h, has_replica ? &workload_series_with_replica : &workload_series, 20);
-        harness_add_workload(h, &workload_registers, 10);
-        return true;
-    }
-    if (h->seed % SHARDS_SEARCH_ONE_IN == 8) {
-        harness_add_workload(h, &workload_search, 15);
-        harness_add_workload(h, &workload_registers, 10);
-        return true;
-    }
-    if (h->seed % 10 == 9) {
-        harness_add_workload(h, &workload_cache, 40);
-        return true;
-    }
-    if (rng_below(&h->rng, 3) == 0) {
-        add_transaction_workloads(h);
-        return true;
-    }
-    if (rng_below(&h->rng, 4) == 0) { /* emphasize message ordering */
-        harness_add_workload(h, &workload_causal, 60);
-        harness_add_workload(h, &workload_registers, 60);
-        return true;
-    }
-    add_random_workloads(h);
+    add_shared_workloads(h);
     return true;
 }
 
