@@ -13,6 +13,7 @@
 #include "core/exec/databases.h"
 #include "core/exec/engine_counters.h"
 #include "core/exec/engine_snapshot.h"
+#include "core/exec/part_clock.h"
 #include "core/keyspace/expire_schedule.h"
 #include "core/value/hash_names.h"
 
@@ -30,6 +31,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->db_count = config_process(config)->databases;
     e->dbs = mem_zalloc((size_t)e->db_count * sizeof(struct keyspace *));
     e->expire_schedule = expire_schedule_new();
+    e->seen_expiries = mem_zalloc(sizeof *e->seen_expiries);
     e->hash_seed = hash_seed;
     e->config = config;
     e->shard_index = shard_index;
@@ -64,6 +66,7 @@ void engine_deinit(struct engine *e) {
     if (e->indexes.catalog != NULL)
         e->indexes.ops->free(e->indexes.catalog);
     mem_free(e->hidden_slots);
+    mem_free(e->seen_expiries);
     if (e->snapshot != NULL)
         engine_snapshot_abort(e->snapshot);
     for (int db = 0; db < e->db_count; db++)

@@ -11,19 +11,6 @@
 #include "core/exec/command_counters.h"
 #include "core/resp/resp_read.h"
 
-ATTR_NOINLINE static void exec_part_record_ttl(struct exec_part *part, const struct entry *e,
-                                               int64_t now_ms) {
-    struct exec_expiring_key expiring = {.nth = part->seen - 1, .expire_ms = entry_expire_ms(e)};
-    if (expiring.expire_ms > now_ms)
-        DYNARRAY_PUSH(&part->expiring, expiring);
-}
-
-void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms) {
-    part->seen++;
-    if (e != NULL && entry_has_expire(e))
-        exec_part_record_ttl(part, e, now_ms);
-}
-
 void exec_block(struct exec *x, const struct exec_block *how) {
     struct engine_ops *ops = &x->engine->ops;
     if (!x->is_nested && ops->block != NULL && ops->block(ops->ctx, x, how)) {

@@ -61,22 +61,21 @@ struct engine_stats {
     uint64_t dirty;    /* changes to the data */
 };
 
-/* Shard clocks differ slightly, but a multi-shard reply must apply one expiry time to all keys. Each shard's part of
- * the command (struct exec_part) therefore records its live keys that have a TTL, and the coordinator rechecks them
- * when merging. Keys are numbered (`nth`) in the order they are opened or, for KEYS, listed. */
+/* A live key with a TTL. Keys are numbered (`nth`) in the order they are opened or, for KEYS, listed. */
 struct exec_expiring_key {
     int64_t expire_ms;
     int64_t nth;
 };
 
-/* What one shard records about its part of a multi-shard command, for the recheck of expiry times. */
+/* What one shard records about its part of a multi-shard command, so that one time applies to all (part_clock.h). */
 struct exec_part {
-    int64_t seen; /* keys opened or listed so far */
+    /* Returns the `now_ms` of the first part that calls it. NULL once this part has called it. */
+    int64_t (*agree)(void *ctx, int64_t now_ms);
+    void *ctx;
+    int64_t now_ms; /* the earliest time at which the part's result is right; 0: any */
+    int64_t seen;   /* keys opened or listed so far */
     struct DYNARRAY(struct exec_expiring_key) expiring;
 };
-
-/* Counts a key and records it if it is live and has a TTL. `e` is its entry, or NULL if the key is missing. */
-void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms);
 
 /* The remaining work of a long command, such as KEYS on a large database. A task runs in steps, with other commands in
  * between. It owns copies of the arguments it needs.
@@ -323,6 +322,7 @@ struct engine {
     /* While this engine runs a global transaction: opening a key adds its owner
      * (shards/storage/memory/held_usage.h). */
     struct shard_set used_shards;
+    struct seen_expiries *seen_expiries; /* part_clock.h */
 };
 
 /* Returns the rule that assigns keys to shards in a server with this configuration. */

@@ -18,6 +18,7 @@
 #include "core/exec/databases.h"
 #include "core/exec/engine_counters.h"
 #include "core/exec/lent.h"
+#include "core/exec/part_clock.h"
 #include "core/value/hash.h"
 
 /* Looks the key up in a lent set. Returns true if the view is complete, and false if the key must still be looked up in
@@ -67,12 +68,22 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, uint64_t
     kv->hash = LIKELY(hash != 0) ? hash : keyhash_hash(key, x->engine->hash_seed);
     kv->entry = kv->ks ? keyspace_find_next(kv->ks, key, kv->hash) : NULL;
     if (UNLIKELY(x->part != NULL))
-        exec_part_record_key(x->part, kv->entry, x->engine->now_ms);
+        part_clock_open_key(x->part, x->engine, kv->entry, kv->hash);
+}
+
+/* Called for a key whose TTL has ended by the engine's clock. Returns false if the command must still see it. */
+ATTR_NOINLINE static bool key_confirm_expiry(const struct key_view *kv) {
+    const struct exec *x = kv->x;
+    if (exec_is_replay(x) || (x->part != NULL && !entry_is_expired(kv->entry, x->part->now_ms)))
+        return false;
+    if (kv->lent == NULL) /* the owner notes a lent key */
+        part_clock_note_expiry(key_engine(kv), kv->hash, entry_expire_ms(kv->entry));
+    return true;
 }
 
 static inline bool key_is_expired(const struct key_view *kv) {
     return kv->entry && UNLIKELY(entry_has_expire(kv->entry)) &&
-           entry_is_expired(kv->entry, kv->x->engine->now_ms) && !exec_is_replay(kv->x);
+           entry_is_expired(kv->entry, kv->x->engine->now_ms) && key_confirm_expiry(kv);
 }
 
 enum key_use { KEY_USE_LOOK, KEY_USE_READ, KEY_USE_WRITE };

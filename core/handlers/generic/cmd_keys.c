@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
 #include "core/exec/hidden_slots.h"
+#include "core/exec/part_clock.h"
 #include "core/handlers/scan_args.h"
 #include "core/keyspace/keyspace_listing.h"
 
@@ -75,7 +76,7 @@ static void keys_visit(void *ctx, struct entry *e, [[maybe_unused]] uint64_t has
     if (!moment_shows(&keys->moment, e))
         return;
     resp_bulk(&keys->keys_out, entry_key(e));
-    exec_part_record_key(&keys->task.part, e, keys->moment.now_ms);
+    part_clock_list_key(&keys->task.part, e);
     keys->found++;
 }
 
@@ -113,6 +114,10 @@ void cmd_keys(struct exec *x) {
     keys->keys_out = resp_piece(x->out, &keys->keys);
     keys->keys_out.client = &keys->client;
     moment_begin(&keys->moment, x, 0, (struct keyspace_visitor){keys_visit, keys});
+    if (x->part != NULL) {
+        part_clock_open_all(x->part, x->engine);
+        keys->moment.now_ms = keys->task.part.now_ms = x->part->now_ms;
+    }
     exec_run_task(x, &keys->task, KEYS_FIRST_STEPS);
 }
 

@@ -34,6 +34,7 @@
 #include "shards/pubsub/receipt.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/gate.h"
+#include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/fanout_clock.h"
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/slots/slot_stats.h"
@@ -100,9 +101,15 @@ ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, str
 
 enum { CALL_RARE_FLAGS = REQUEST_NO_TOUCH | REQUEST_FROM_PRIMARY | REQUEST_MAY_RETRY };
 
-ATTR_HOT_INLINE void call_apply_flags(struct exec *x, unsigned flags, struct exec_part *part) {
-    *part = (struct exec_part){0};
-    x->part = flags & REQUEST_IS_PART ? part : NULL;
+ATTR_HOT_INLINE void call_apply_flags(struct exec *x, const struct request *r, struct exec_part *part) {
+    unsigned flags = r->flags;
+    if (flags & REQUEST_IS_PART) {
+        bool has_one_clock = x->is_nested || r->to.fanout == NULL;
+        *part = has_one_clock
+                    ? (struct exec_part){.now_ms = x->engine->now_ms}
+                    : (struct exec_part){.agree = fanout_clock_agree, .ctx = &r->to.fanout->agreed_ms};
+        x->part = part;
+    }
     if (!(flags & CALL_RARE_FLAGS))
         return;
     x->is_no_touch = flags & REQUEST_NO_TOUCH;
@@ -144,7 +151,7 @@ ATTR_HOT_INLINE enum call_result call_result_of(const struct exec *x) {
 /* Completes the reply of one part of a fan-out with the trailer of fanout_clock.h. */
 ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r, const struct exec *x,
                                    uint64_t ticks) {
-    fanout_clock_append(x->part, shard->engine.now_ms, ticks, x->out->buf);
+    fanout_clock_append(x->part, ticks, x->out->buf);
     /* Only the error of part 0 counts. */
     if (UNLIKELY(x->out->errors != 0) && r->to.part != 0 && r->command->scope != SCOPE_MULTI)
         shard->engine.counters[COUNTER_error_replies] -= x->out->errors;
@@ -166,7 +173,7 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
                      .host = shard};
     call_fill(shard, call, &x);
     if (UNLIKELY(r->flags & (REQUEST_IS_PART | CALL_RARE_FLAGS)))
-        call_apply_flags(&x, r->flags, &part);
+        call_apply_flags(&x, r, &part);
     const struct request *previous = shard->current;
     shard->current = r;
     x.begun_ticks = call->outer != NULL ? cycles_now() : shard->ticks;

@@ -13,6 +13,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/exec/key_view.h"
+#include "core/exec/lent.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/txn/multi.h"
 #include "shards/execute/txn/nested_call.h"
@@ -62,13 +63,24 @@ void cmd_watch(struct exec *x) {
     resp_ok(x->out);
 }
 
+/* True if a watched key has expired since its owner checked and lent it, while the transaction waited for others. */
+static bool exec_has_expired_watch(const struct exec *x, const struct multi_batch *batch) {
+    for (unsigned i = 0; i < batch->watched.count; i++) {
+        const struct key_ref *key = &batch->watched.items[i];
+        const struct entry *e = lent_set_find(x->lent, key->db, key->name)->entry;
+        if (e != NULL && entry_is_expired(e, x->engine->now_ms))
+            return true;
+    }
+    return false;
+}
+
 /* Unwatches the client's keys. Returns false if any has changed. */
 static bool exec_is_clean(struct exec *x, const struct multi_batch *batch) {
     struct shard *shard = x->host;
     if (!batch->watcher)
         return true;
     if (x->lent != NULL)
-        return !batch->has_changed; /* the owners checked when they lent the keys */
+        return !batch->has_changed && !exec_has_expired_watch(x, batch);
     if (x->engines == NULL)
         return watch_take_all(batch, shard);
     bool is_clean = true;

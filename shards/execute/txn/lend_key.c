@@ -4,6 +4,7 @@
 #include "core/exec/cold.h"
 #include "core/exec/databases.h"
 #include "core/exec/key_view.h"
+#include "core/exec/part_clock.h"
 #include "core/exec/read_ahead.h"
 #include "core/value/hash.h"
 #include "shards/execute/command/effect_reservation.h"
@@ -77,6 +78,8 @@ size_t lend_key_take(struct shard *shard, const struct request *r, struct lent_k
     if (!request_may_write(r)) {
         const struct entry *e = keyspace_find(ks, key->key, key->hash);
         stays = e == NULL || key->is_copy || entry_is_expired(e, engine->now_ms);
+        if (e != NULL && entry_is_expired(e, engine->now_ms))
+            part_clock_note_expiry(engine, key->hash, entry_expire_ms(e));
     }
     if (!stays)
         key->entry = keyspace_lend(ks, key->key, key->hash, &key->loan);
@@ -100,6 +103,11 @@ bool lend_key_lacks_value(const struct lent_key *key) {
 void lend_key_return(struct shard *shard, const struct request *r, struct lent_key *key,
                      bool may_be_changed) {
     struct engine *engine = &shard->engine;
+    /* The transaction may have found the key expired. */
+    int64_t deadline_ms =
+        key->is_copy && key->entry != NULL ? entry_expire_ms(key->entry) : key->loan.expire_ms;
+    if (deadline_ms != ENTRY_NO_EXPIRE && deadline_ms <= engine->now_ms)
+        part_clock_note_expiry(engine, key->hash, deadline_ms);
     if (UNLIKELY(key->is_copy))
         lend_key_drop_copy(engine, key);
     if (key->entry && may_be_changed && r->to.coordinator != shard->index)

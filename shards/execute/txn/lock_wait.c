@@ -49,7 +49,7 @@ void lock_wait_refuse(struct shard *shard, const struct request *r, struct bytes
     resp_out_init(&reply, &p->reply, r->proto);
     resp_error(&reply, error);
     if (r->flags & REQUEST_IS_PART)
-        fanout_clock_append(&part, shard->engine.now_ms, FANOUT_CLOCK_NOT_RUN, &p->reply);
+        fanout_clock_append(&part, FANOUT_CLOCK_NOT_RUN, &p->reply);
     if (!(r->flags & REQUEST_IS_PART) || r->to.part == 0)
         stats_record_rejected(shard, r->command, error);
     deferred_reply(shard, p);

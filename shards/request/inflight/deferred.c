@@ -53,7 +53,7 @@ static void deferred_end_call(struct shard *shard, struct deferred *p) {
     if (shard->has_lsns && p->lsn == 0 && (p->request.command->flags & (CMD_READONLY | CMD_WRITE)))
         p->lsn = shard->server->hooks->await_all(shard, &p->request);
     if (p->request.flags & REQUEST_IS_PART)
-        fanout_clock_append(&p->part, p->now_ms, p->ticks, &p->reply);
+        fanout_clock_append(&p->part, p->ticks, &p->reply);
 }
 
 void deferred_reply(struct shard *shard, struct deferred *p) {
@@ -94,7 +94,6 @@ struct deferred *deferred_begin(struct exec *x) {
     x->is_deferred = true;
     struct deferred *p = deferred_new(shard, shard->current);
     p->is_call = true;
-    p->now_ms = shard->engine.now_ms;
     p->limit_bytes = x->out->client != NULL ? x->out->client->limit_bytes(x->out->client) : SIZE_MAX;
     p->client.limit_bytes = deferred_limit_bytes;
     resp_out_init(&p->out, &p->reply, x->out->proto);

@@ -46,7 +46,6 @@ struct deferred {
     size_t limit_bytes;        /* the client's limit when the handler ran */
     uint64_t ticks;            /* execution time before `resumed_at` */
     uint64_t resumed_at;       /* in ticks; 0: the clock is paused */
-    int64_t now_ms;            /* the shard's clock when the handler ran, which is the command's moment */
     struct exec_part part;     /* with REQUEST_IS_PART: for the trailer, which deferred_reply appends */
 };
 

@@ -9,7 +9,7 @@
  *                  +--> MGET b ----> [2] -----+
  *
  * Owners may read txn_id, participants, repeat and write_step, which are constant while a part runs, and call
- * fanout_agree. All other fields belong to the coordinator. */
+ * fanout_agree. They also share agreed_ms. All other fields belong to the coordinator. */
 #pragma once
 
 #include "core/base/buf_ref.h"
@@ -52,12 +52,13 @@ struct fanout {
     uint8_t proto;
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
     struct claim_group claims;                   /* any shard uses it */
+    _Atomic int64_t agreed_ms;                   /* for fanout_clock_agree */
     unsigned part_count;
     atomic_uint pending; /* parts whose reply has not arrived; only the coordinator writes it */
     /* A summary of the replies so far, so that the merge need not look at every part for these. */
     bool has_copies, has_lsns, has_error;
     bool is_rejected; /* part 0 has not run, so the command counts as rejected */
-    int64_t now_ms;   /* the latest clock */
+    int64_t now_ms;   /* the latest time of a part */
     uint64_t ticks;   /* the sum of the execution times, with those of earlier write steps */
     /* A copy of the arguments for the slow log, since the parts take the originals. */
     struct commandlog_args args;

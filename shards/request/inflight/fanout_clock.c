@@ -1,16 +1,24 @@
 /* fanout_clock.c: the trailer of a part's reply. Without keys that have a TTL, it is 20 bytes. */
 #include "shards/request/inflight/fanout_clock.h"
 
+#include <stdatomic.h>
+
 enum { CLOCK_TRAILER_BYTES = sizeof(uint32_t) + sizeof(int64_t) + sizeof(uint64_t) };
+
+int64_t fanout_clock_agree(void *agreed_ms, int64_t now_ms) {
+    _Atomic int64_t *shared_ms = agreed_ms;
+    int64_t first_ms = atomic_load(shared_ms);
+    return first_ms == 0 && atomic_compare_exchange_strong(shared_ms, &first_ms, now_ms) ? now_ms : first_ms;
+}
 
 ATTR_NOINLINE static void clock_put_expiring(struct exec_part *part, struct buf *reply) {
     buf_put(reply, part->expiring.items, part->expiring.count * sizeof *part->expiring.items);
     DYNARRAY_DEINIT(&part->expiring);
 }
 
-ATTR_LINK_INLINE void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks,
-                                          struct buf *reply) {
+ATTR_LINK_INLINE void fanout_clock_append(struct exec_part *part, uint64_t ticks, struct buf *reply) {
     uint32_t count = (uint32_t)part->expiring.count;
+    int64_t now_ms = part->now_ms;
     if (part->expiring.items != NULL)
         clock_put_expiring(part, reply);
     char *trailer = buf_room(reply, CLOCK_TRAILER_BYTES);

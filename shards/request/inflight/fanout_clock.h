@@ -1,17 +1,16 @@
 /* fanout_clock.h: applies one expiration time to all parts of a fan-out.
  *
- * Each shard reads its clock once per iteration. One MGET could therefore see two keys with the same expiration time
- * differently: live on the shard whose clock lags, expired on the other. So each part reports its clock and the live
- * keys that have a TTL, and the coordinator checks those against the latest clock.
+ * The parts agree on a time, but one may need a later time than the others have used (core/exec/part_clock.h). So each
+ * reports its time and the live keys that have a TTL, and the coordinator checks those against the latest time.
  *
- * This suffices because no shard's clock is ahead of real time, and a key that was expired by one part's clock is
- * also expired by the latest. Only the reply is corrected; the key expires on its shard at the next clock update.
+ * This suffices because no part's time is ahead of real time, and a key that was expired at one part's time is also
+ * expired at the latest. Only the reply is corrected; the key expires on its shard at the next clock update.
  *
  * The report is a trailer that follows the part's RESP reply, in the host's byte order:
  *
  *   struct exec_expiring_key[count]   the live keys that have a TTL
  *   u32                               count
- *   i64                               the shard's clock, in Unix milliseconds
+ *   i64                               the part's time, in Unix milliseconds; 0: any
  *   u64                               the part's execution time (cycles.h); the coordinator sums these */
 #pragma once
 
@@ -20,8 +19,11 @@
 /* The execution time of a part that was rejected. */
 #define FANOUT_CLOCK_NOT_RUN UINT64_MAX
 
+/* exec_part.agree. `agreed_ms` points to an atomic int64_t of all parts, which is initially 0. Any thread. */
+int64_t fanout_clock_agree(void *agreed_ms, int64_t now_ms);
+
 /* On the owner: appends the trailer to a part's reply. Takes what `part` has collected. */
-void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks, struct buf *reply);
+void fanout_clock_append(struct exec_part *part, uint64_t ticks, struct buf *reply);
 
 /* The size of the trailer that ends a part's reply; 0 if a gap (buf_ref.h) has replaced reply and trailer. */
 size_t fanout_clock_trailer_bytes(struct bytes reply);

@@ -6,6 +6,7 @@
 #include "core/exec/cold.h"
 #include "core/exec/lent.h"
 #include "shards/request/inflight/fanout.h"
+#include "shards/request/inflight/fanout_clock.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/request/waiting/cold_budget.h"
@@ -16,8 +17,11 @@ const struct entry *key_claim_find_entry(const struct shard *shard, const struct
     const struct keyspace *ks = engine_find_db(engine, db);
     const struct entry *e =
         ks != NULL ? keyspace_find(ks, name, keyhash_hash(name, engine->hash_seed)) : NULL;
-    return e != NULL && (!entry_is_expired(e, engine->now_ms) || (r->flags & REQUEST_FROM_PRIMARY)) ? e
-                                                                                                    : NULL;
+    if (e == NULL || !entry_is_expired(e, engine->now_ms) || (r->flags & REQUEST_FROM_PRIMARY))
+        return e;
+    if (!(r->flags & REQUEST_IS_PART) || r->to.fanout == NULL)
+        return NULL;
+    return entry_is_expired(e, fanout_clock_agree(&r->to.fanout->agreed_ms, engine->now_ms)) ? NULL : e;
 }
 
 ATTR_NOINLINE bool key_claim_search_request(const struct shard *shard, const struct request *r,

@@ -17,6 +17,7 @@
 #include "core/exec/exec.h"
 #include "core/exec/field_expiry.h"
 #include "core/exec/hidden_slots.h"
+#include "core/exec/part_clock.h"
 #include "core/io/io.h"
 #include "core/keyspace/expire.h"
 #include "core/keyspace/expire_schedule.h"
@@ -50,6 +51,8 @@ static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
     t->shard->engine.counters[COUNTER_expired_keys_active]++;
+    if (entry_has_expire(e))
+        part_clock_note_expiry(&t->shard->engine, hash, entry_expire_ms(e));
     key_report_expiry(&kv, e);
     exec_ready(&kv);
 }
