@@ -10,8 +10,9 @@ void exec_query_run(struct exec *x, const struct exec_query_ops *ops) {
     void *query = ops->begin(x, 1);
     if (query == NULL)
         return;
+    struct exec_query_shard shard = {.x = x, .now_ms = exec_local_ms(x->engine)};
     do
-        must(ops->step_shard(query, &(struct exec_query_shard){.x = x}, BUDGET_UNLIMITED));
+        must(ops->step_shard(query, &shard, BUDGET_UNLIMITED));
     while (ops->end_pass(query));
     struct buf why = {0};
     size_t mark = resp_defer(x->out);

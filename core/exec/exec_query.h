@@ -7,21 +7,28 @@
  *
  * The first pass begins on all shards at one point of the serial order. Between two steps any key may change, so a
  * query keeps no pointer into a keyspace. No key is lent to another shard during a step. Inside EXEC or a script
- * nothing else runs between the steps, so there the query is atomic.
+ * nothing else runs between the steps, so there the query is atomic. So is any query with `save_entry`: before its
+ * shard runs another command, a listing (keyspace_listing.h) begins, which shows it each entry before that changes.
  *
  * The steps of one pass run on different threads at the same time, so each may write only its own shard's part of the
- * query. The other operations never overlap with a step or with each other. */
+ * query. So may save_entry, which can overlap with any operation on another shard. The others never overlap with a step
+ * or with each other. */
 #pragma once
 
 #include "core/base/budget.h"
 #include "core/exec/exec.h"
 
-/* One shard, for the duration of a step. */
+struct keyspace_listing;
+
+/* One shard, for the duration of a step or of save_entry. */
 struct exec_query_shard {
     struct exec *x; /* for opening this shard's keys to read them; it has neither arguments nor a reply */
     unsigned index;
+    int64_t now_ms; /* the time at which the first pass began */
+    /* NULL while no key has changed since then, and without save_entry. Else the listing that calls save_entry. */
+    struct keyspace_listing *listing;
     /* Returns false for a key that the query must treat as absent, because the user may not read it. If the callback is
-     * NULL, all keys are visible. */
+     * NULL, all keys are visible. A key that is visible in save_entry may prove not to be in a step. */
     bool (*is_visible)(void *ctx, struct bytes key);
     void *ctx; /* for both callbacks */
     /* Returns true for a key that this shard lacks while its slot is migrating, so that another node may have it. The
@@ -36,6 +43,12 @@ struct exec_query_ops {
      * not `x`. It is called again if the query must start again, for example because its user has changed. */
     void *(*begin)(struct exec *x, unsigned shard_count);
     bool (*step_shard)(void *query, const struct exec_query_shard *shard, struct budget *budget);
+    /* Optional. Gets an entry that is still as it was when the first pass began. It may be called during another
+     * client's write, so it must not open keys. */
+    void (*save_entry)(void *query, const struct exec_query_shard *shard, const struct entry *e);
+    /* With save_entry; called on shard `index` when it has ended a pass. Returns true if the shard needs the listing in
+     * a further pass, for which end_pass must then ask. */
+    bool (*needs_listing)(const void *query, unsigned index);
     /* The memory that the steps of shard `index` have added to the query so far. Called on that shard. */
     size_t (*shard_bytes)(const void *query, unsigned index);
     /* Called after each pass. Returns true if the query needs another pass. */

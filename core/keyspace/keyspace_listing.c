@@ -72,6 +72,13 @@ bool keyspace_listing_step(struct keyspace_listing *listing, size_t count) {
     return listing->ks == NULL;
 }
 
+bool keyspace_listing_has_passed(const struct keyspace_listing *listing, uint64_t hash) {
+    if (listing->ks == NULL)
+        return true;
+    size_t range = keyspace_position(hash) >> range_shift(listing);
+    return (listing->visited[range / LISTING_WORD_BITS] >> range % LISTING_WORD_BITS & 1) != 0;
+}
+
 void keyspace_listing_end(struct keyspace_listing *listing) {
     if (listing->ks == NULL)
         return;

@@ -5,7 +5,8 @@
  *
  * Unlike a snapshot (keyspace_snapshot.h), a listing leaves no mark in the entries. So any number can run at once, also
  * beside a snapshot, and each can end early. In return it visits several entries for one write, which suits only a
- * visitor that is cheap and ignores values.
+ * visitor that is cheap for most of them. A reader that finds its keys by an index need not take any step: it reads
+ * those that the listing has not passed, and its visitor gets the others.
  *
  * Cost: about one bit per bucket. Thread: the owning shard. */
 #pragma once
@@ -30,6 +31,14 @@ void keyspace_listing_begin(struct keyspace_listing *listing, struct keyspace *k
 
 /* Visits up to about `count` entries. Returns true when all have been visited. */
 bool keyspace_listing_step(struct keyspace_listing *listing, size_t count);
+
+/* The keyspace of a listing, which may have been flushed or swapped since; NULL once nothing is left to visit. */
+static inline const struct keyspace *keyspace_listing_keyspace(const struct keyspace_listing *listing) {
+    return listing->ks;
+}
+
+/* False if the key with this hash is still as it was when the listing began, and has not been visited. */
+bool keyspace_listing_has_passed(const struct keyspace_listing *listing, uint64_t hash);
 
 /* Ends a listing, complete or not. May be repeated, but not called by a visitor. */
 void keyspace_listing_end(struct keyspace_listing *listing);

@@ -89,7 +89,7 @@ bool cmd_ts_find_latest(const struct key_view *kv, struct ts_sample *latest_out)
     if (!key_links_reach_all(kv, false))
         return false;
     const struct ts_series *source = key_links_peek(kv, 0, &other) ? entry_object(other.entry) : NULL;
-    *latest_out = ts_rule_add_open(series, ts_rule_find_open(source, kv->key));
+    *latest_out = ts_rule_add_open(ts_series_last(series), ts_rule_find_open(source, kv->key));
     return true;
 }
 

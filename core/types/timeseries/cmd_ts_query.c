@@ -4,8 +4,7 @@
  * other commands, as described in core/exec/exec_query.h. This file parses them. The shards then find and copy the
  * series (ts_lookup.h), and the connection's shard writes the reply (cmd_ts_report.h).
  *
- * A series that matches throughout a query, with the same labels, appears exactly once; one that is renamed may appear
- * under both names or neither. A long range is read in parts, in which an unchanged sample appears exactly once.
+ * The reply shows the series as they were when the query began; in a cluster, when it began on their node.
  * search-timeout does not apply. In a cluster, the asked node receives the copies of all matching series, even with
  * GROUPBY. While the cluster is down, a query needs cluster-allow-reads-when-down and an owner for every slot.
  *
@@ -150,6 +149,14 @@ static bool query_step_shard(void *query, const struct exec_query_shard *shard, 
     return ts_lookup_step(((struct label_query *)query)->lookup, shard, budget);
 }
 
+static void query_save_entry(void *query, const struct exec_query_shard *shard, const struct entry *e) {
+    ts_lookup_save(((struct label_query *)query)->lookup, shard, e);
+}
+
+static bool query_needs_listing(const void *query, unsigned index) {
+    return ts_lookup_needs_listing(((const struct label_query *)query)->lookup, index);
+}
+
 static size_t query_shard_bytes(const void *query, unsigned index) {
     return ts_lookup_bytes(((const struct label_query *)query)->lookup, index);
 }
@@ -192,6 +199,8 @@ void cmd_ts_query(struct exec *x) {
     static const struct exec_query_ops ops = {
         .begin = query_begin,
         .step_shard = query_step_shard,
+        .save_entry = query_save_entry,
+        .needs_listing = query_needs_listing,
         .shard_bytes = query_shard_bytes,
         .end_pass = query_end_pass,
         .step_export = query_step_export,

@@ -56,8 +56,10 @@ struct ts_lookup;
 struct ts_lookup *ts_lookup_new(const struct ts_lookup_request *request, unsigned shard_count);
 void ts_lookup_free(struct ts_lookup *lookup);
 
-/* As step_shard, shard_bytes and end_pass of struct exec_query_ops. */
+/* As step_shard, save_entry, needs_listing, shard_bytes and end_pass of struct exec_query_ops. */
 bool ts_lookup_step(struct ts_lookup *lookup, const struct exec_query_shard *shard, struct budget *budget);
+void ts_lookup_save(struct ts_lookup *lookup, const struct exec_query_shard *shard, const struct entry *e);
+bool ts_lookup_needs_listing(const struct ts_lookup *lookup, unsigned index);
 size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index);
 bool ts_lookup_end_pass(struct ts_lookup *lookup);
 

@@ -214,6 +214,10 @@ bool ts_range_copy_fill(struct ts_range_copy *copy, const struct ts_query *query
     return true;
 }
 
+void ts_range_copy_set_latest(struct ts_range_copy *copy, struct ts_sample latest) {
+    copy->latest = latest;
+}
+
 /* ---- reading ---- */
 
 static size_t row_size(const struct ts_query *query) {

@@ -37,6 +37,9 @@ size_t ts_range_copy_bytes(const struct ts_range_copy *copy);
 bool ts_range_copy_fill(struct ts_range_copy *copy, const struct ts_query *query,
                         const struct ts_series *series, struct ts_sample latest, struct budget *budget);
 
+/* Replaces the `latest` of ts_range_copy_fill. Call it before the copy is shrunk or read. */
+void ts_range_copy_set_latest(struct ts_range_copy *copy, struct ts_sample latest);
+
 /* Evaluates the query, and keeps its rows instead of the chunks if they are smaller. Call it only after
  * ts_range_copy_fill has returned true. */
 bool ts_range_copy_shrink(struct ts_range_copy *copy, const struct ts_query *query, struct budget *budget);

@@ -144,6 +144,6 @@ struct ts_open_bucket ts_rule_find_open(const struct ts_series *source, struct b
     return (struct ts_open_bucket){.start = TS_NO_BUCKET};
 }
 
-struct ts_sample ts_rule_add_open(const struct ts_series *destination, struct ts_open_bucket bucket) {
-    return bucket.start > ts_series_last(destination).time ? bucket.sample : (struct ts_sample){.time = -1};
+struct ts_sample ts_rule_add_open(struct ts_sample newest, struct ts_open_bucket bucket) {
+    return bucket.start > newest.time ? bucket.sample : (struct ts_sample){.time = -1};
 }

@@ -57,5 +57,5 @@ struct ts_open_bucket {
 /* The open bucket of the source's rule for the key `destination`. `source` may be NULL, or have no such rule. */
 struct ts_open_bucket ts_rule_find_open(const struct ts_series *source, struct bytes destination);
 
-/* The sample that LATEST adds to the destination. Its time is -1 unless the bucket is newer than all its samples. */
-struct ts_sample ts_rule_add_open(const struct ts_series *destination, struct ts_open_bucket bucket);
+/* The sample that LATEST adds to a destination with this newest sample. Its time is -1 unless the bucket is newer. */
+struct ts_sample ts_rule_add_open(struct ts_sample newest, struct ts_open_bucket bucket);

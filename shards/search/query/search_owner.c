@@ -6,14 +6,15 @@
  * previous one.
  *
  *   I1  `handle` and `part` exist only from the first pass until an outcome other than SEARCH_OUTCOME_STATISTICS, and
- *       are used only on their shard.
+ *       are used only on their shard. So is `listing`, until an outcome other than SEARCH_OUTCOME_LISTING.
  *   I2  `lsn` covers every write that a step may have seen, so the reply shows no write that could still be lost.
  *
- * Outside a transaction, a query sees all earlier writes, and finds once each key that matches throughout. A document
- * that is renamed meanwhile may appear under both names or neither. FT.HYBRID is one query with two searches, each
- * merged over all shards and nodes before their rows are fused, so that ranks do not depend on where keys live. It may
- * rank a changing document by its old text and its new vector. Each shard loads the fields of up to twice WINDOW
- * documents, because loading them after the fusion would take another pass, in which a document may no longer match. */
+ * Outside a transaction, a query of an index sees all earlier writes, and finds once each key that matches throughout.
+ * A document that is renamed meanwhile may appear under both names or neither. FT.HYBRID is one query with two
+ * searches, each merged over all shards and nodes before their rows are fused, so that ranks do not depend on where
+ * keys live. It may rank a changing document by its old text and its new vector. Each shard loads the fields of up to
+ * twice WINDOW documents, because loading them after the fusion would take another pass, in which a document may no
+ * longer match. */
 #include "shards/search/query/search_owner.h"
 
 #include "core/base/min_max.h"
@@ -23,6 +24,7 @@
 #include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/deferred.h"
+#include "shards/request/inflight/fanout_clock.h"
 #include "shards/request/slots/slot_check.h"
 #include "shards/runtime/server.h"
 #include "shards/search/query/search_indexing.h"
@@ -124,6 +126,8 @@ static enum step_result end_with(struct search_owner *owner, enum search_outcome
     if (owner->handle != NULL)
         search_catalog_release(owner->handle);
     read_ahead_clear(&owner->ahead);
+    keyspace_listing_end(&owner->listing);
+    owner->has_listing = false;
     owner->part = NULL;
     owner->handle = NULL;
     return STEP_ENDED;
@@ -320,13 +324,58 @@ static enum step_result step_keys(struct shard *shard, struct search_owner *owne
                      .is_no_touch = (input->request->flags & REQUEST_NO_TOUCH) != 0,
                      .is_lazy_expiry_paused = true};
     bool has_filter = slots_of(owner) != NULL || !accepts_all(owner);
-    struct exec_query_shard view = {&x, shard->index, has_filter ? is_visible : NULL, owner,
-                                    may_be_elsewhere};
+    struct exec_query_shard view = {.x = &x,
+                                    .index = shard->index,
+                                    .now_ms = owner->now_ms,
+                                    .listing = owner->has_listing ? &owner->listing : NULL,
+                                    .is_visible = has_filter ? is_visible : NULL,
+                                    .ctx = owner,
+                                    .may_be_elsewhere = may_be_elsewhere};
     bool is_done = input->ops->step_shard(input->query, &view, BUDGET_FIXED(testing_allowance(owner)));
     size_t bytes = input->ops->shard_bytes(input->query, shard->index);
     if (!check_memory(owner, bytes))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
-    return is_done ? end_with(owner, SEARCH_OUTCOME_ROWS) : STEP_WORKED;
+    if (!is_done)
+        return STEP_WORKED;
+    if (input->is_nested || input->ops->save_entry == NULL ||
+        !input->ops->needs_listing(input->query, shard->index))
+        return end_with(owner, SEARCH_OUTCOME_ROWS);
+    owner->outcome = SEARCH_OUTCOME_LISTING;
+    return STEP_ENDED;
+}
+
+/* is_visible, without the scope, which may not be prepared yet. */
+static bool may_be_visible(void *owner, struct bytes key) {
+    return search_access_wants_key(&((const struct search_owner *)owner)->input->access, key);
+}
+
+/* The visitor of the listing. What it allocates belongs to the query. */
+static void save_entry(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
+    struct search_owner *owner = ctx;
+    const struct search_input *input = owner->input;
+    if (atomic_load_explicit(&input->is_cancelled, memory_order_relaxed))
+        return;
+    struct exec x = {.engine = &owner->shard->engine, .db = input->request->db};
+    struct exec_query_shard view = {.x = &x,
+                                    .index = owner->shard->index,
+                                    .now_ms = owner->now_ms,
+                                    .listing = &owner->listing,
+                                    .is_visible = may_be_visible,
+                                    .ctx = owner};
+    int64_t counted_before = mem_counted_bytes();
+    input->ops->save_entry(input->query, &view, e);
+    mem_exemption_add(&owner->exemption, counted_before);
+}
+
+/* Keeps the changes of later commands from a data type's query that has not ended for good. */
+static void keep_moment(struct search_owner *owner, bool has_ended) {
+    const struct search_input *input = owner->input;
+    if (input->ops == NULL || input->ops->save_entry == NULL || owner->has_listing ||
+        (has_ended && owner->outcome != SEARCH_OUTCOME_LISTING))
+        return;
+    owner->has_listing = true;
+    keyspace_listing_begin(&owner->listing, engine_find_db(&owner->shard->engine, input->request->db), 0,
+                           (struct keyspace_visitor){save_entry, owner});
 }
 
 /* In cluster mode, the first part of each step. Returns STEP_WORKED if the query may look at the keys. */
@@ -416,6 +465,10 @@ bool search_owner_begin_pass(struct search_owner *owner) {
     struct shard *shard = owner->shard;
     if (owner->input->ops == NULL && owner->task.step != NULL) /* the second pass */
         return owner->outcome == SEARCH_OUTCOME_STATISTICS;
+    if (owner->task.step == NULL && owner->input->ops != NULL)
+        owner->now_ms = fanout_clock_agree(&owner->input->agreed_ms, shard->engine.now_ms);
+    else if (owner->task.step != NULL && owner->outcome != SEARCH_OUTCOME_ROWS && !owner->has_listing)
+        return false; /* it has failed, and the pass only ends the listings of other shards */
     if (owner->task.step == NULL && owner->input->scope != NULL && !gate_is_loading(shard->server))
         owner->scope = search_scope_part_new(shard, owner->input->scope);
     owner->task = (struct task){.step = run_steps, .task_class = TASK_CLASS_QUERY};
@@ -433,8 +486,18 @@ bool search_owner_begin_pass(struct search_owner *owner) {
     return true;
 }
 
+bool search_owner_try_pass(struct search_owner *owner) {
+    if (!search_owner_begin_pass(owner))
+        return true;
+    bool has_ended = task_try_now(owner->shard, &owner->task);
+    keep_moment(owner, has_ended);
+    return has_ended;
+}
+
 void search_owner_reset(const struct shard *coordinator, struct search_owner *owner) {
     must(owner->handle == NULL); /* I1 */
+    must(!owner->has_listing);   /* I1 */
+    atomic_store(&owner->input->agreed_ms, 0);
     if (owner->rows != NULL)
         search_rows_free(owner->rows);
     if (owner->statistics != NULL)

@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/exec/exec_query.h"
 #include "core/exec/read_ahead.h"
+#include "core/keyspace/keyspace_listing.h"
 #include "core/search/results/search_part.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/task.h"
@@ -14,7 +15,7 @@
 
 struct search_handle;
 
-/* What the tasks of a query share. During a pass, only is_cancelled changes. */
+/* What the tasks of a query share. During a pass, only is_cancelled and agreed_ms change. */
 struct search_input {
     const struct request *request;
     /* Set for a query that a data type defines (exec_query.h). NULL for a query of an index, which uses `command` and
@@ -35,7 +36,8 @@ struct search_input {
     bool is_nested;  /* in EXEC or a script */
     /* With is_nested: the query has been killed, or its transaction or script has used up search-timeout. */
     bool must_stop;
-    atomic_bool is_cancelled; /* some shard will give no rows, so the others may stop */
+    _Atomic int64_t agreed_ms; /* with `ops`: the Unix time of the attempt, for fanout_clock_agree */
+    atomic_bool is_cancelled;  /* some shard will give no rows, so the others may stop */
 };
 
 static inline bool search_input_is_local(const struct search_input *input) {
@@ -50,6 +52,7 @@ enum search_outcome {
     SEARCH_OUTCOME_STALE, /* the query must start again, for example because its index has been replaced */
     SEARCH_OUTCOME_FAILED,
     SEARCH_OUTCOME_STATISTICS, /* the task holds its index, and needs another pass even if cancelled */
+    SEARCH_OUTCOME_LISTING,    /* the task holds its listing, and so needs one too */
 };
 
 /* One shard's part of a query. */
@@ -80,8 +83,11 @@ struct search_owner {
     struct search_part *part;
     struct read_ahead ahead;         /* the documents that `part` needs next */
     struct read_ahead_waiter reader; /* linked instead of `task` while documents are being read */
-    bool has_key_filter;             /* `part` tests each key */
-    bool is_denied;                  /* the result needs a key that this node's rules deny */
+    struct keyspace_listing listing; /* see exec_query_ops.save_entry */
+    bool has_listing;
+    int64_t now_ms;      /* see exec_query_shard */
+    bool has_key_filter; /* `part` tests each key */
+    bool is_denied;      /* the result needs a key that this node's rules deny */
     size_t counted_bytes;
     struct mem_exemption exemption; /* what the task holds */
     int64_t counted_before;         /* during a step: the heap's count up to which `exemption` is current */
@@ -89,6 +95,9 @@ struct search_owner {
 
 /* Begins a pass, while no key is lent. Returns true if the task is then to be run; if not, the results are ready. */
 bool search_owner_begin_pass(struct search_owner *owner);
+
+/* Begins a pass and runs its first slice. Returns true if the results are ready; if not, the task is to be run. */
+bool search_owner_try_pass(struct search_owner *owner);
 
 /* Frees the results, so that the next pass is a first one. `lsn` and spent_ns remain. On the coordinator. */
 void search_owner_reset(const struct shard *coordinator, struct search_owner *owner);

@@ -178,7 +178,7 @@ static void pass_on_exclusive(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     struct search_owner *owner = &run->owners[shard->index].owner; /* I1 */
     owner->on_ended = owner->on_paused = NULL;
-    if (!search_owner_begin_pass(owner) || task_try_now(shard, &owner->task))
+    if (search_owner_try_pass(owner))
         return;
     owner->on_ended = pass_on_task_ended;
     owner->on_paused = pass_on_task_paused;
@@ -545,6 +545,7 @@ static enum run_next run_collect(struct shard *shard, struct search_run *run) {
         for (unsigned i = 0; i < run->owner_count; i++)
             search_sum_statistics(&run->input.statistics, &run->owners[i].owner.statistics);
         return RUN_PASS;
+    case SEARCH_OUTCOME_LISTING: (void)run->input.ops->end_pass(run->input.query); return RUN_PASS;
     case SEARCH_OUTCOME_MOVED: return attempt_restart(shard, run);
     case SEARCH_OUTCOME_CANCELLED:
     case SEARCH_OUTCOME_STALE: return run_restart(shard, run, ERROR_CHANGING);
