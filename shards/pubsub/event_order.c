@@ -11,7 +11,10 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "shards/pubsub/reply_watch.h"
+#include "shards/pubsub/subscriber_index.h"
+#include "shards/pubsub/tracking.h"
 #include "shards/runtime/message.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 
 #include <stdlib.h>
@@ -56,6 +59,17 @@ static struct event_order_item *event_find_last_of_key(const struct event_order 
     return node != NULL ? CONTAINER_OF(node, struct event_order_item, node) : NULL;
 }
 
+bool event_order_is_observed(const struct shard *shard) {
+    return shard->engine.ops.on_event != NULL &&
+           subscriber_index_has_event_topics(shard->server->subscribers);
+}
+
+ATTR_LINK_INLINE uint16_t event_order_flag(const struct shard *shard, const struct conn *conn) {
+    bool is_pipelined = UNLIKELY(shard->engine.ops.on_event != NULL) && !reply_order_is_idle(&conn->order) &&
+                        !engine_has_all_keys(&shard->engine);
+    return is_pipelined ? REQUEST_IS_PIPELINED : 0;
+}
+
 bool event_order_must_wait(const struct event_order *order, const struct event_order_rank *rank) {
     if (rank->is_pipelined)
         return true;
@@ -90,7 +104,7 @@ static void event_on_release(struct shard *shard, struct message *message) {
 }
 
 struct event_hold *event_order_hold(struct shard *shard, struct conn *conn, struct push_cause *waker_out) {
-    if (shard->engine.ops.on_event == NULL || engine_has_all_keys(&shard->engine))
+    if (shard->engine.ops.on_event == NULL && !atomic_load(&shard->server->tracking->has_clients))
         return NULL;
     uint64_t end = conn->order.next;
     while (end > conn->order.head && reply_order_is_filled(&conn->order, end - 1)) /* pushes may follow it */

@@ -14,8 +14,11 @@
  * have therefore all arrived (delivery.h). A queued event also keeps back the later events of its key. Running the
  * commands one at a time instead would let other clients into the pipeline.
  *
+ * On a replica, the primary's writes are one such pipeline while anyone subscribes to events (replica_rounds.c).
+ *
  * **The events of a blocked client count as those of the write that wakes it**, its *waker*. If a later transaction
  * serves the client, an *event hold* keeps back the waker's reply, and the events of its connection's later commands.
+ * The receipts of that transaction, also those of its invalidations, then take over the reply.
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -65,7 +68,7 @@ struct event_order {
 void event_order_set_waker(struct shard *shard, struct push_cause cause, bool is_pipelined);
 
 /* On the coordinator: holds the connection's last command, which has been routed and has no reply yet. Outputs that
- * command. Returns NULL, and outputs nothing, if the order of events needs no hold. */
+ * command. Returns NULL, and outputs nothing, if no event or invalidation needs a hold. */
 struct event_hold *event_order_hold(struct shard *shard, struct conn *conn, struct push_cause *waker_out);
 
 /* On any shard, once the events have been caused. Takes the hold, which may be NULL. */
@@ -73,6 +76,12 @@ void event_order_release(struct shard *shard, struct event_hold *hold);
 
 /* At shutdown: runs the event loop until no event is queued. */
 void event_order_drain(struct shard *shard);
+
+/* True if some client may receive keyspace events. */
+bool event_order_is_observed(const struct shard *shard);
+
+/* On the coordinator: REQUEST_IS_PIPELINED if the connection's next command needs that flag, else 0. */
+uint16_t event_order_flag(const struct shard *shard, const struct conn *conn);
 
 /* True if an event of this rank cannot be delivered at once. */
 bool event_order_must_wait(const struct event_order *order, const struct event_order_rank *rank);

@@ -66,12 +66,6 @@ void pubsub_deinit(struct pubsub *pubsub);
 /* The number of topics that have subscribers on any shard. O(1); any thread. */
 uint32_t pubsub_count_topics(const struct server *server, enum topic_kind kind);
 
-/* True if some client has subscribed to a channel or pattern. O(1); any thread. */
-static inline bool pubsub_has_subscribers(const struct server *server) {
-    return pubsub_count_topics(server, TOPIC_CHANNELS) != 0 ||
-           pubsub_count_topics(server, TOPIC_PATTERNS) != 0;
-}
-
 /* Registers this shard for a topic before a client subscribes, until pubsub_unpin. Returns true if all shards already
  * send the topic's messages here. Otherwise the caller must complete a scatter-gather before it subscribes, or the
  * subscriber could receive an old message and miss newer ones. */

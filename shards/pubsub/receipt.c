@@ -109,7 +109,7 @@ static struct receipt_hold *receipt_add_hold(struct receipt *receipt, struct pus
     return hold;
 }
 
-static void receipt_hold(struct shard *shard, struct push_cause reply) {
+void receipt_hold(struct shard *shard, struct push_cause reply) {
     const struct link *issued = &shard->receipts->issued;
     if (reply.conn_id == 0 || link_is_empty(issued))
         return;

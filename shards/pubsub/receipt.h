@@ -95,6 +95,9 @@ bool receipt_has_key(const struct receipts *receipts, uint64_t hash);
 /* Holds the reply of a request, which has not been delivered yet, until all receipts so far are confirmed. */
 void receipt_hold_reply(struct shard *shard, const struct request *request);
 
+/* Like receipt_hold_reply, also for a reply that has been delivered but is still held. All zero: none. */
+void receipt_hold(struct shard *shard, struct push_cause reply);
+
 /* Like receipt_hold_reply, for a reply that takes no inbox. The caller also holds the baton of its coordinator. */
 void receipt_hold_reply_now(struct shard *shard, const struct request *request);
 

@@ -62,6 +62,16 @@ static size_t row_of(const struct subscriber_index *index, enum topic_kind kind,
                : 1 + keyhash_hash(indexed, index->seed + kind) % (SUBSCRIBER_INDEX_ROWS - 1);
 }
 
+/* True if a keyspace event may be published to the topic. The channels of all events begin with one of the stems. */
+static bool may_get_events(enum topic_kind kind, struct bytes indexed) {
+    const struct bytes stems[] = {BYTES_LIT("__key"), BYTES_LIT("__subkey")};
+    bool may_match = false;
+    for (size_t i = 0; i < COUNT_OF(stems); i++)
+        may_match |= bytes_starts_with(indexed, stems[i]) ||
+                     (kind == TOPIC_PATTERNS && bytes_starts_with(stems[i], indexed));
+    return may_match && (kind == TOPIC_CHANNELS || kind == TOPIC_PATTERNS);
+}
+
 static void flip(struct subscriber_index *index, size_t row, unsigned shard) {
     size_t bit = row * index->row_bits + shard;
     atomic_fetch_xor_explicit(&index->words[bit / 64], UINT64_C(1) << bit % 64,
@@ -72,6 +82,8 @@ void subscriber_index_add(struct subscriber_index *index, enum topic_kind kind, 
                           unsigned shard) {
     struct bytes indexed = indexed_name(kind, name);
     size_t row = row_of(index, kind, indexed);
+    if (may_get_events(kind, indexed))
+        atomic_fetch_add(&index->event_topic_count, 1);
     if (kind == TOPIC_PATTERNS && !(atomic_load(&index->prefix_lengths) >> indexed.len & 1))
         atomic_fetch_or(&index->prefix_lengths, UINT64_C(1) << indexed.len); /* I2 */
     struct hashtable_node *node = hashtable_find(&index->counts[shard], row);
@@ -87,7 +99,10 @@ void subscriber_index_add(struct subscriber_index *index, enum topic_kind kind, 
 
 void subscriber_index_remove(struct subscriber_index *index, enum topic_kind kind, struct bytes name,
                              unsigned shard) {
-    size_t row = row_of(index, kind, indexed_name(kind, name));
+    struct bytes indexed = indexed_name(kind, name);
+    size_t row = row_of(index, kind, indexed);
+    if (may_get_events(kind, indexed))
+        atomic_fetch_sub(&index->event_topic_count, 1);
     struct hashtable_node *node = hashtable_find(&index->counts[shard], row);
     must(node != NULL);
     struct row_count *count = CONTAINER_OF(node, struct row_count, node);

@@ -25,6 +25,7 @@ struct subscriber_index {
     unsigned row_bits;               /* shard_count, rounded up to a power of two */
     _Atomic uint64_t prefix_lengths; /* bit n: some pattern has had a prefix of n bytes */
     alignas(CACHE_LINE_BYTES) _Atomic uint32_t topic_counts[TOPIC_KINDS]; /* for pubsub_count_topics */
+    _Atomic uint32_t event_topic_count; /* for subscriber_index_has_event_topics */
 };
 
 /* Reserves 128 KiB of address space per shard, of which only the pages that get a topic become resident. */
@@ -42,3 +43,8 @@ void subscriber_index_remove(struct subscriber_index *index, enum topic_kind kin
  * that have any tracking prefix. Returns their number. */
 unsigned subscriber_index_find(const struct subscriber_index *index, enum topic_kind kind, struct bytes name,
                                struct shard_set *shards_out);
+
+/* False if no topic can get keyspace events, as those of sentinels and most applications cannot. */
+static inline bool subscriber_index_has_event_topics(const struct subscriber_index *index) {
+    return atomic_load(&index->event_topic_count) != 0;
+}

@@ -532,6 +532,7 @@ void tracking_start(struct conn *conn, struct tracking_client options) {
     if (state->tracking == NULL) {
         state->tracking = mem_zalloc(sizeof *state->tracking);
         shard->tracking->clients++;
+        atomic_store(&shard->server->tracking->has_clients, true);
     }
     if (options.redirect != 0) {
         shard_set_add(&shard->tracking->redirect_shards, options.redirect_shard);

@@ -90,6 +90,7 @@ struct tracking {
 struct tracking_shared {
     /* The size of all tables. A shard adds its changes in batches, so that a read rarely writes here. */
     atomic_uint_fast64_t total_keys, total_bytes;
+    atomic_bool has_clients;           /* some client has turned tracking on since the start */
     atomic_bool has_redirects;         /* some client has used REDIRECT since the start */
     struct ck_spinlock_fas evict_lock; /* held by the one shard that is enforcing tracking-table-max-keys */
 };

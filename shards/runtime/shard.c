@@ -108,7 +108,8 @@ void shard_run_loop_once(struct shard *shard, bool may_sleep) {
 
 struct push_cause shard_get_cause(const struct shard *shard) {
     const struct request *r = shard->current;
-    if (shard->cause.conn_id != 0 || r == NULL || r->to.conn == NULL)
+    /* The connections of a replica's shard streams share one ID, so their positions identify nothing. */
+    if (shard->cause.conn_id != 0 || r == NULL || r->to.conn == NULL || (r->flags & REQUEST_IS_STREAMED))
         return shard->cause;
     return (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator}; /* the ID is constant */
 }

@@ -18,6 +18,7 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/pubsub/event_order.h"
+#include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/callback.h"
@@ -31,6 +32,7 @@ struct serve_part {
     struct effect_reservation reservation;
     struct txn_serve *txn;
     struct shard *owner;
+    uint64_t receipts_before; /* the owner's receipt_count before the clients are served */
 };
 
 struct txn_serve {
@@ -85,6 +87,7 @@ static void serve_clients(struct shard *shard, struct txn_serve *txn) {
     shard_update_clock(shard);
     for (struct serve_part *part = txn->parts; part < end; part++) {
         shard_set_clock(part->owner, shard->engine.now_us);
+        part->receipts_before = receipt_count(part->owner->receipts);
         event_order_set_waker(part->owner, txn->waker, true);
         part->owner->event_order->stopped = txn->hold != NULL ? &txn->plan.shards : NULL;
         effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
@@ -95,6 +98,8 @@ static void serve_clients(struct shard *shard, struct txn_serve *txn) {
         effect_reservation_leave(part->owner);
         event_order_set_waker(part->owner, (struct push_cause){}, false);
         part->owner->event_order->stopped = NULL;
+        if (receipt_count(part->owner->receipts) != part->receipts_before) /* before txn->hold ends */
+            receipt_hold(part->owner, txn->waker);
         shard_send_collected(part->owner); /* before any reply */
     }
     for (struct serve_part *part = txn->parts; part < end; part++)

@@ -56,6 +56,7 @@
 #include "shards/frontend/route/route_scan.h"
 #include "shards/frontend/route/route_wait.h"
 #include "shards/frontend/route/route_write_steps.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
@@ -642,9 +643,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return true;
     if (UNLIKELY(shard_conn_of(conn)->can_receive_pushes))
         r.flags |= tracking_flag(conn, &r);
-    if (UNLIKELY(shard->engine.ops.on_event != NULL) && !reply_order_is_idle(&conn->order) &&
-        !engine_has_all_keys(&shard->engine))
-        r.flags |= REQUEST_IS_PIPELINED;
+    r.flags |= event_order_flag(shard, conn);
     if (command->scope != SCOPE_CONN)
         route_keep_together(shard, conn, parsed);
     if (definitions_takes_request(conn, &r))
@@ -790,6 +789,8 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
         conn->wait_position = conn->order.next;
         return false;
     }
-    route_from_primary(conn, parsed, turn_is_timed(conn, parsed) ? REQUEST_IS_TIMED : 0);
+    route_from_primary(conn, parsed,
+                       (turn_is_timed(conn, parsed) ? REQUEST_IS_TIMED : 0) |
+                           event_order_flag(conn->host->ctx, conn));
     return true;
 }

@@ -21,6 +21,7 @@
 #include "shards/frontend/route/plan.h"
 #include "shards/frontend/route/route_scan.h"
 #include "shards/frontend/route/route_write_steps.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/inflight/fanout.h"
@@ -297,7 +298,7 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
                                    .has_all_keys = engine_has_all_keys(&shard->engine),
                                    .emits_events = shard->engine.ops.on_event != NULL};
     p->needs.orders_events = UNLIKELY(p->needs.emits_events) && request_may_write(r) &&
-                             !(r->flags & REQUEST_FROM_PRIMARY) && pubsub_has_subscribers(shard->server);
+                             !(r->flags & REQUEST_IS_STREAMED) && event_order_is_observed(shard);
     command_keys_init(&p->keys);
     if (r->multi != NULL)
         find_exec_needs(shard, p);

@@ -16,7 +16,8 @@
  *   shard 0       moves the records to the backlog, which advances the offset by 90
  *
  * Several consecutive rounds take these steps together. If one has a command without keys, such as FLUSHALL, they are
- * merged after ROUTE instead, and replica_apply.c runs the result as one pipeline.
+ * merged after ROUTE instead, and replica_apply.c runs the result as one pipeline. So they are while a client
+ * subscribes to keyspace events, which show the order of all writes.
  *
  * Only shard 0 can read the link and extend the backlog. All other work that grows with the number of hosts is the
  * coordinator's, so that the hosts share it.
@@ -36,6 +37,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "shards/pubsub/event_order.h"
 #include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
@@ -520,6 +522,8 @@ void replica_rounds__start(struct shard *shard) {
                               rounds->parts.count == rounds->rounds.count;
     /* Recovery subtracts from the unapplied writes only what has passed through the link's input. */
     if (shard->aof != NULL && !replica_unapplied_is_empty(&replica->unapplied))
+        rounds->check = REPLICA_CHECK_SERIAL;
+    if (!rounds->may_run_at_once && event_order_is_observed(shard))
         rounds->check = REPLICA_CHECK_SERIAL;
     rounds->coordinator = next_coordinator(&rounds->hosts, replica->last_coordinator);
     replica->last_coordinator = rounds->coordinator;

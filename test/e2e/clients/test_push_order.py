@@ -106,8 +106,7 @@ def test_a_served_pop_waits_for_the_invalidation_of_its_destination(new_server, 
     stall.spare_publishers(server, pusher)
     with stall.stalled(server, STALLED):
         pusher.send("LPUSH", source, "job")
-        assert is_silent(server, worker)
-        assert source == SOURCE or is_silent(server, pusher)  # a move between shards is a transaction of its own
+        assert is_silent(server, worker, pusher)
     assert (pusher.reply(), worker.reply(), tracker.read()) == (1, b"job", invalidation(KEY))
 
 
