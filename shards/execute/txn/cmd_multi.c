@@ -148,10 +148,22 @@ static bool exec_skips(struct exec *x, const struct command *command, bool may_s
     return true;
 }
 
+/* True for a write behind REPLICAOF NO ONE, which only a writable replica admits. The role changes after EXEC, so the
+ * write would reach no replica, and the last writes of the old primary could replace it. */
+static bool exec_is_between_roles(const struct exec *x, const struct command *command) {
+    const struct shard *shard = x->host;
+    return UNLIKELY(x->engine->is_replica) && !x->is_from_primary && (command->flags & CMD_WRITE) &&
+           (shard->current->flags & REQUEST_HOLDS_CLIENTS) && !atomic_load(&shard->server->is_replica);
+}
+
 /* Returns false if the attempt has failed. A killed script has not written, so a retry only repeats its error. */
 static bool exec_run_item(struct exec *x, struct multi_batch_item *item, const struct nested_call *call) {
     if (UNLIKELY(item->is_killed)) {
         resp_error(x->out, BYTES_LIT(TXN_RETRY_KILLED));
+        return true;
+    }
+    if (exec_is_between_roles(x, item->command)) {
+        resp_errorf(x->out, "READONLY This replica becomes a primary after EXEC. Send the write then.");
         return true;
     }
     bool has_run = nested_run(x, call, x->out->buf);
