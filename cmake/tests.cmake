@@ -13,7 +13,8 @@ set(BASALT_SIM_SEEDS "" CACHE STRING "Seeds per simulator under ctest; empty for
 # The fixture makes ctest itself fail when a run of tests has left such a file.
 # Two slow interceptors are off: Criterion calls __tls_get_addr for each assertion, and strstr often when it starts a test.
 set(sanitizer_logs ${CMAKE_BINARY_DIR}/sanitizer-logs)
-set(asan_savings intercept_tls_get_addr=0:intercept_strstr=0)
+set(BASALT_ASAN_QUARANTINE_MB 256 CACHE STRING "Freed memory that ASan keeps from being reused under ctest")
+set(asan_savings intercept_tls_get_addr=0:intercept_strstr=0:quarantine_size_mb=${BASALT_ASAN_QUARANTINE_MB})
 set(asan_traps handle_sigill=1:handle_sigtrap=1) # in CI, a failed check of UBSan is a trap: test/ci/ci.py
 set(sanitizer_env
     "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:${asan_traps}:${asan_savings}"
@@ -51,7 +52,7 @@ if(support)
 endif()
 
 # test_program(source labels seconds libs...): one program, one ctest entry named by the path below test/. The first label
-# is the kind of test.
+# is the kind of test, and the target KIND-programs builds all of a kind.
 function(test_program source labels seconds)
     list(GET labels 0 label)
     cmake_path(RELATIVE_PATH source BASE_DIRECTORY ${CMAKE_SOURCE_DIR}/test OUTPUT_VARIABLE path)
@@ -61,6 +62,10 @@ function(test_program source labels seconds)
     set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${test_bin})
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR})
     target_link_libraries(${target} PRIVATE test_support ${ARGN} basalt_flags)
+    if(NOT TARGET ${label}-programs)
+        add_custom_target(${label}-programs)
+    endif()
+    add_dependencies(${label}-programs ${target})
     if(label STREQUAL unit)
         # Optimising a test takes longer than running it. The code under test keeps the preset's level.
         target_compile_options(${target} PRIVATE -O0 -include ${CMAKE_SOURCE_DIR}/test/unit/assertions.h)
@@ -140,9 +145,9 @@ if(NOT BASALT_SANITIZE MATCHES thread)
                           LIBRARY_OUTPUT_DIRECTORY ${test_bin}/lib COMPILE_OPTIONS "" LINK_OPTIONS "")
     target_link_libraries(criterion_start PRIVATE basalt_flags)
     set(criterion_libraries -Wl,--push-state,--no-as-needed criterion_start -Wl,--pop-state lib_criterion)
-    # CI runs every unit test under ASan. Without ASan it runs only those labelled unit-native, which show more there: they
-    # repeat more often, or they concern the allocator, which ASan replaces.
-    set(differs_under_asan "test_rounds|test_stride|heap|defrag|SANITIZE")
+    # CI runs every unit test under ASan. Without ASan it runs only those labelled unit-native, which concern the
+    # allocator that ASan replaces.
+    set(differs_under_asan "heap|defrag|SANITIZE")
     file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/unit/*_test.c)
     foreach(source ${sources})
         # test/unit/core/ds/dict_test.c belongs to the layer core_ds.

@@ -19,8 +19,8 @@ explore() {
     mkdir "$dir"
     cp "$here/$model" "$dir"
     verdict=fail
-    level=-O0 # a bug is found early, so compiling takes longer than searching
-    [ "$expect" = found ] || level=-O1
+    level=-O0 # optimising takes longer than a short search
+    [ "$expect" = found ] || [ "$tier" != long ] || level=-O1
     storage=-DCOLLAPSE table=-w24
     [ "$expect" != bitstate ] || storage=-DBITSTATE table=-w29
     detail=
