@@ -24,6 +24,7 @@ replies. File names are unique across directories, because pytest imports each f
 """
 
 import contextlib
+import ctypes
 import faulthandler
 import fcntl
 import gc
@@ -73,8 +74,16 @@ def keep_temporary_files_on_disk():
         tempfile.tempdir = os.environ["TMPDIR"] = "/var/tmp"
 
 
+def keep_freed_memory():
+    """glibc would return each large request or reply to the kernel, and the page faults of the next cost ten times its copy."""
+    trim_threshold, mmap_threshold = -1, -3  # <malloc.h>
+    ctypes.CDLL(None).mallopt(trim_threshold, 128 << 20)
+    ctypes.CDLL(None).mallopt(mmap_threshold, 32 << 20)
+
+
 def pytest_configure(config):
     keep_temporary_files_on_disk()
+    keep_freed_memory()
     config.uncaptured_stderr = os.dup(2)
     cold.set_modes(filter(config.getoption, cold.MODES))
     many_shards.forced = config.getoption("shards")
@@ -133,7 +142,8 @@ def pytest_itemcollected(item):
         if fixture in item.fixturenames:
             item.add_marker(marker)
     if (weakness := item.get_closest_marker("fails_with_many_shards")) and (shards := item.config.getoption("shards")):
-        item.add_marker(pytest.mark.xfail(reason=f"known fault: {weakness.args[0]}", strict=shards >= many_shards.MANY))
+        is_strict = shards >= many_shards.MANY and weakness.kwargs.get("strict", True)
+        item.add_marker(pytest.mark.xfail(reason=f"known fault: {weakness.args[0]}", strict=is_strict))
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -20,7 +20,7 @@ def split_parameters(parameters, axes):
     position, others = {}, []
     for name, value in parameters.items():
         if name in axes:
-            position[name] = value
+            position[name] = value if isinstance(value, int | str) else repr(value)
         elif isinstance(value, tuple) and len(value) == 2 and isinstance(value[0], int) and value[1] in BACKENDS:
             position["shards"], position["backend"] = value
         else:

@@ -138,13 +138,19 @@ def _parse_resp3(kind, line, buffer, at):
     raise ProtocolError(f"a reply cannot begin with {kind!r}")
 
 
+_BULK_HEADERS = [b"$%d\r\n" % size for size in range(1024)]
+
+
 def encode(*args):
-    """Encodes one command as RESP: str as UTF-8, numbers in decimal."""
+    """Encodes one command as RESP: str as UTF-8, numbers in decimal. Only the join copies a large argument."""
     out = [b"*%d\r\n" % len(args)]
     for arg in args:
-        if not isinstance(arg, (bytes, bytearray)):
+        if type(arg) is str:
+            arg = arg.encode()
+        elif not isinstance(arg, (bytes, bytearray)):
             arg = str(arg).encode()
-        out.append(b"$%d\r\n%s\r\n" % (len(arg), arg))
+        size = len(arg)
+        out += (_BULK_HEADERS[size] if size < len(_BULK_HEADERS) else b"$%d\r\n" % size, arg, b"\r\n")
     return b"".join(out)
 
 
@@ -286,7 +292,7 @@ class Client:
     def pipeline(self, *commands):
         """Sends several commands (tuples or lines) in one write; returns their replies."""
         commands = [split_line(c) if isinstance(c, str) else c for c in commands]
-        self.sock.sendall(b"".join(encode(*c) for c in commands))
+        self.sock.sendall(b"".join([encode(*c) for c in commands]))
         return [self.reply() for _ in commands]
 
     def is_closed(self, timeout=WAIT_SECONDS_MAX):
