@@ -45,7 +45,7 @@ def test_random_pipelines_match_redis(reference, configuration, tiered):
     episodes = list(map(episode, seeds))
     expected = reference(str(configuration), episodes, lambda redis: summaries(RedisRunner(redis), episodes), REDIS_ARGS)
     with new_runner(configuration) as basalt:
-        for seed, pipelines, right in zip(seeds[:tiered(EPISODES // 2, EPISODES)], episodes, expected):
+        for seed, pipelines, right in zip(seeds[:tiered(EPISODES // 4, EPISODES)], episodes, expected):
             lines, problem = basalt.attempt(basalt.run, pipelines)
             if not problem and "\n".join(lines) == right:
                 continue
@@ -58,6 +58,7 @@ def test_random_pipelines_match_redis(reference, configuration, tiered):
         basalt.check()
 
 
+@pytest.mark.axes("configuration")
 @pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=str)
 def test_concurrent_administration_leaves_all_shards_in_agreement(configuration, seed, tiered):
     with new_runner(configuration) as basalt:

@@ -68,8 +68,9 @@ def summary(server, steps, resp, module):
     return "\n".join(text for text, _ in results), numbers[::1 + len(numbers) // RECORDED_NUMBERS_MAX]
 
 
-@pytest.mark.parametrize("peer_module, round_number", [pytest.param(module, i, id=f"{module}-{i}" if module else str(i))
-                                                       for module in PATHS for i in range(1 if module else 5)])
+@pytest.mark.parametrize("peer_module, round_number", [
+    pytest.param(module, i, id=f"{module}-{i}" if module else str(i), marks=pytest.mark.long_tier("more seeds") if i >= 2 else ())
+    for module in PATHS for i in range(1 if module else 5)])
 def test_random_commands_match_redis(random_server, reference, fresh_seed, resp, long, peer_module, round_number):
     how = resp, peer_module
     if fresh_seed is None:

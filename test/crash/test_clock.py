@@ -152,6 +152,7 @@ def test_a_client_is_closed_in_time_after_a_backward_clock_step(new_server, set_
     wait_until(is_alone)
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 def test_aof_is_unaffected_by_clock_steps(new_server, set_clock, policy):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": policy})
@@ -253,6 +254,7 @@ def test_a_cut_between_generations_reports_writes_without_timestamps(new_server,
 
 @pytest.mark.not_with("flash", reason="waits for shards that never wake, but with a tier each ticks once a second")
 @pytest.mark.slow
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lfu", "allkeys-auto"])
 def test_the_keys_of_sleeping_shards_age_for_eviction(new_server, set_clock, policy):
     server = new_server(shards=32, args={"hz": 2, "maxmemory": "1gb", "maxmemory-policy": policy})

@@ -125,6 +125,7 @@ def test_a_lone_client_does_not_use_the_journal(server):
     assert blocks(server) == []
 
 
+@pytest.mark.axes("is_turned_off")
 @pytest.mark.parametrize("is_turned_off", [False, True])
 def test_a_closed_aof_does_not_need_the_journal(server, is_turned_off):
     value = write_until(server, lambda: blocks(server))
@@ -150,6 +151,7 @@ def test_the_journal_is_listed_only_once_the_policy_is_always(new_server):
     assert not is_listed(server)
 
 
+@pytest.mark.axes("harm", "finding")
 @pytest.mark.parametrize("harm, finding", [
     (lambda path, earlier: path.unlink(), "is missing"),
     (lambda path, earlier: path.write_bytes(b""), "is empty"),
@@ -196,6 +198,7 @@ def test_data_that_imitates_blocks_does_not_hide_later_blocks(server):
     assert set(server.start().client()("MGET", *KEYS)) == {value}
 
 
+@pytest.mark.axes("failpoint", "action")
 @pytest.mark.parametrize("failpoint, action", [("manifest_write", "enospc"), ("manifest_rename", "exit"), ("dir_fsync", "exit")])
 def test_a_shutdown_that_cannot_replace_the_manifest_loses_nothing(server, failpoint, action):
     value = write_until(server, lambda: blocks(server))
@@ -257,6 +260,7 @@ def test_a_repair_keeps_the_frames_that_only_the_journal_has(server):
     assert set(server.start().client()("MGET", *KEYS)) == {value}
 
 
+@pytest.mark.axes("harm")
 @pytest.mark.parametrize("harm", [
     os.unlink, lambda path: os.truncate(path, 4096), lambda path: path.write_bytes(bytes(path.stat().st_size)),
 ], ids=["deleted", "truncated", "zeroed"])

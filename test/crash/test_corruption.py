@@ -98,6 +98,7 @@ def test_aof_truncated_near_its_end(new_server, tmp_path, seed, long, tiered):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("filling")
 @pytest.mark.parametrize("filling", [b"\x00", b"\xff", None], ids=["zeros", "ones", "garbage"])
 def test_overwritten_tail(new_server, tmp_path, seed, filling):
     server, sent = make_aof(new_server, seed, policy="everysec")

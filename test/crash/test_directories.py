@@ -129,6 +129,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.axes("appendfsync", "names")
 @pytest.mark.parametrize("shard_count, appendfsync, names", [
     (1, "everysec", list(CHANGES)), (4, "always", list(CHANGES)), (16, "everysec", ["directory deleted", "segment deleted"])])
 def test_an_orphaned_aof_is_written_again_without_a_command(start, tmp_path, shard_count, appendfsync, names):
@@ -271,6 +272,7 @@ def test_a_snapshot_that_came_with_a_new_directory_is_kept(start, tmp_path, save
     assert keys_after_kill(server) == KEYS
 
 
+@pytest.mark.axes("history", "keys")
 @pytest.mark.parametrize("shards", SHARD_COUNTS)
 @pytest.mark.parametrize("history, keys", [("first start", KEYS), ("restarted", KEYS), ("saved", KEYS), ("emptied", 0), ("in use", 1)])
 def test_a_snapshot_copied_under_an_unused_server_survives_its_restart(start, new_server, tmp_path, shards, history, keys):
@@ -331,6 +333,7 @@ def test_a_file_system_mounted_over_dir_gets_the_aof(start, tmp_path):
     assert server.start().client()("DBSIZE") == KEYS
 
 
+@pytest.mark.axes("appendfsync")
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 @pytest.mark.parametrize("appendfsync", ["everysec", "always"])
 def test_config_set_dir_rescues_from_a_full_disk(start, tmp_path, shard_count, appendfsync):
@@ -461,6 +464,7 @@ def held_rewrite(client, failpoint):
     wait_for_info(client, "persistence", "aof_rewrite_in_progress", "0")
 
 
+@pytest.mark.axes("change", "failpoint", "pattern")
 @pytest.mark.parametrize("change", [replace_by_copy, Path.unlink])
 @pytest.mark.parametrize("failpoint, pattern", [("base_open", "*.seg"), ("manifest_rename", "*base*")])
 def test_a_rewrite_does_not_list_a_file_that_was_taken_from_it(start, tmp_path, failpoint, pattern, change):
@@ -473,6 +477,7 @@ def test_a_rewrite_does_not_list_a_file_that_was_taken_from_it(start, tmp_path, 
     assert keys_after_kill(server) == 2 * KEYS
 
 
+@pytest.mark.axes("command", "appendonly", "running", "status")
 @pytest.mark.parametrize("command, appendonly, running, status", [
     ("BGREWRITEAOF", "yes", "aof_rewrite_in_progress", "aof_last_bgrewrite_status"),
     ("BGSAVE", "no", "rdb_bgsave_in_progress", "rdb_last_bgsave_status")])
@@ -519,6 +524,7 @@ def test_a_segment_that_is_replaced_while_a_rewrite_lists_it_is_noticed(start, t
     assert server.start().client()("DBSIZE") == 2 * KEYS
 
 
+@pytest.mark.axes("failpoint")
 @pytest.mark.parametrize("failpoint", ["aof_open", "base_open", "manifest_open", "manifest_rename", "base_fsync", "base_rename"])
 def test_a_deletion_at_any_step_of_a_rewrite_is_repaired(start, tmp_path, failpoint):
     """A failing disk ends the server under `always`. A deletion must not, because memory then holds the only copy."""

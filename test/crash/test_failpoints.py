@@ -123,6 +123,7 @@ def files(server):
     return {path.name for path in (server.data_dir / "appendonlydir").iterdir()}
 
 
+@pytest.mark.axes("times")
 @pytest.mark.parametrize("times", [1, 4])
 def test_aof_is_replaced_after_an_fsync_error(failpoint_server, times):
     """After a failed fsync the file's state is unknown and a retry would falsely succeed. With 4, the first
@@ -149,6 +150,7 @@ def test_aof_is_replaced_after_an_fsync_error(failpoint_server, times):
     check_rounds(server.client(), reached + 20)
 
 
+@pytest.mark.axes("failpoint")
 @pytest.mark.parametrize("failpoint", ["aof_write", "aof_fsync"])
 def test_appendfsync_always_exits_rather_than_acknowledge_a_lost_write(failpoint_server, failpoint):
     server, client = start_with_rounds(failpoint_server, 20)
@@ -211,6 +213,7 @@ def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
     assert client.reply() == "OK"
 
 
+@pytest.mark.axes("retry")
 @pytest.mark.parametrize("retry", ["enospc", "delay=200"])
 def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server, retry):
     """A slow retry of the write lets the client's shard tick while another is still closing its segment."""
@@ -403,6 +406,7 @@ FAILPOINTS = ["aof_open", "aof_write", "aof_fsync", "base_open", "base_write", "
 
 
 @pytest.mark.slow
+@pytest.mark.axes("failpoint")
 @pytest.mark.parametrize("failpoint", FAILPOINTS)
 def test_a_crash_at_each_step_of_a_rewrite(failpoint_server, failpoint):
     """Crashes at the first, second, third ... hit of the failpoint, until a rewrite completes."""
@@ -430,6 +434,7 @@ def tear_tail(server):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("failpoint")
 @pytest.mark.parametrize("failpoint", ["aof_open", "aof_write", "aof_fsync", "aof_truncate", "manifest_open", "manifest_write",
                                    "manifest_fsync", "manifest_rename", "dir_fsync"])
 def test_a_crash_at_each_step_of_startup(failpoint_server, monkeypatch, failpoint):

@@ -40,6 +40,7 @@ def fill(client, observer):
     raise AssertionError("the disk did not fill up")
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["everysec", "always"])
 def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy):
     (data_dir / "spare").write_bytes(bytes(SPARE_BYTES))
@@ -66,7 +67,7 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy)
     assert fill(client, server.client()) > acked // 2, "the failed rewrite must release its disk space"
 
 
-@pytest.mark.axes("policy")
+@pytest.mark.axes("policy", "way")
 @pytest.mark.parametrize("policy", ["everysec", "always"])
 @pytest.mark.parametrize("way", ["rewrite", "shutdown"])
 def test_freed_space_is_used_at_once(new_server, data_dir, policy, way):

@@ -50,6 +50,7 @@ def run_kill_cycle(program, server, load, rng, seconds, loses_cache=False, clien
 
 
 @pytest.mark.slow
+@pytest.mark.axes("policy", "kills")
 @pytest.mark.parametrize("policy, kills", [("always", 4), ("everysec", 4)], ids=["always", "everysec"])
 def test_state_after_a_kill_is_consistent_with_the_history(history_program, new_server, seed, long, tiered, policy, kills):
     """Everything that was acknowledged or read survives, and no transaction is torn."""
@@ -61,9 +62,9 @@ def test_state_after_a_kill_is_consistent_with_the_history(history_program, new_
 
 
 @pytest.mark.slow
-def test_kills_with_a_busy_flash_tier_lose_nothing(new_server, flash_dir, seed, long):
+def test_kills_with_a_busy_flash_tier_lose_nothing(new_server, flash_dir, seed, long, tiered):
     server = new_server(shards=2, args=BUSY_TIER | flash_dir())
-    crash_repeatedly(server, random.Random(seed), int(os.environ.get("BASALT_KILLS", 3 * long)), server.kill, ("always", "everysec"))
+    crash_repeatedly(server, random.Random(seed), int(os.environ.get("BASALT_KILLS", tiered(1, 3) * long)), server.kill, ("always", "everysec"))
 
 
 def test_data_loss_is_detected(history_program, new_server, seed):
@@ -94,6 +95,7 @@ def run_targeted_kill(history_program, new_server, policy, rng, program=None):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("policy", "kills")
 @pytest.mark.parametrize("policy, kills", [("always", 4), ("everysec", 1)], ids=["always", "everysec"])
 def test_a_correct_server_passes_the_targeted_kills(history_program, new_server, seed, long, policy, kills):
     """The control for test_an_injected_bug_is_detected."""
@@ -115,7 +117,7 @@ def test_an_injected_bug_is_detected(history_program, new_server, buggy_server, 
     pytest.fail("the injected bug was not detected")
 
 
-@pytest.mark.axes("policy")
+@pytest.mark.axes("policy", "how")
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 @pytest.mark.parametrize("how", ["sigterm", "shutdown"])
@@ -146,6 +148,7 @@ def test_graceful_shutdown_under_load_loses_nothing(new_server, seed, policy, ho
             models[writer.prefix] = mine
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["always", "everysec", "no"])
 def test_every_kind_of_write_survives_a_restart(new_server, policy):
     """Covers multiple databases, TTLs, moves between shards and databases, and flushes."""
@@ -238,6 +241,7 @@ def test_two_restarts_with_writes_between(new_server):
         server.client()("DEL", *extra, "none")
 
 
+@pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_a_dataset_at_maxmemory_is_fully_recovered(new_server):
     """Loading may exceed maxmemory; new writes are then rejected."""
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "everysec", "maxmemory": "8mb"})

@@ -298,6 +298,7 @@ def test_a_crash_while_restoring_is_harmless(restoring, short_copy, monkeypatch,
 # ---- damage ----
 
 
+@pytest.mark.axes("damage")
 @pytest.mark.parametrize("damage", [b"X", bytes(512)], ids=["byte", "block"])
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_damage_in_the_middle_of_a_copy_stops_the_start(new_server, tmp_path, shard_count, damage):
@@ -314,6 +315,7 @@ def test_damage_in_the_middle_of_a_copy_stops_the_start(new_server, tmp_path, sh
     assert restored.start().client()("GET", "key") == b"a" * 2000
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("shard_count, policy", [(1, "no"), (4, "everysec"), (16, "no")])
 def test_damage_after_a_clean_shutdown_stops_the_start(new_server, shard_count, policy):
     """Also in writes that only the shutdown has fsynced."""
@@ -362,6 +364,7 @@ def test_zeroed_frames_are_damage_unless_the_file_is_a_copy(new_server, tmp_path
     repair_as_told(server)
 
 
+@pytest.mark.axes("edited")
 @pytest.mark.parametrize("edited", [1, 16], ids=["one segment", "all segments"])
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
 def test_a_flushall_is_undone_by_deleting_it(new_server, shard_count, edited):

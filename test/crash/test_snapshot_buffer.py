@@ -132,6 +132,7 @@ def test_overwritten_and_deleted_values_use_free_memory(new_server, shards):
     held.check_image()
 
 
+@pytest.mark.axes("kind", "size")
 @pytest.mark.parametrize("shards, kind, size", [(1, "BGSAVE", 2000), (4, "BGREWRITEAOF", BYTES), (16, "PSYNC", BYTES)])
 def test_writes_wait_at_the_limit_and_reads_do_not(new_server, shards, kind, size):
     held = Held(new_server, shards, kind, snapshot_buffer_limit="16mb")
@@ -147,6 +148,7 @@ def test_writes_wait_at_the_limit_and_reads_do_not(new_server, shards, kind, siz
     held.check_image()
 
 
+@pytest.mark.axes("ending")
 @pytest.mark.parametrize("ending", ["CONFIG SET snapshot-buffer-limit 0", "BGSAVE CANCEL", "DEBUG FAILPOINT snapshot_write enospc"])
 def test_copies_inside_one_value_count_until_the_snapshot_or_the_limit_ends(new_server, ending):
     held = Held(new_server, 2, snapshot_buffer_limit="8mb")
@@ -221,6 +223,7 @@ def test_writes_wait_before_the_address_space_runs_out(new_server, shards, limit
     held.check_image()
 
 
+@pytest.mark.axes("flush")
 @pytest.mark.parametrize("flush", [False, True])
 def test_a_canceled_snapshot_frees_its_memory_while_the_disk_hangs(new_server, flush):
     held = Held(new_server, 2)

@@ -28,6 +28,7 @@ def test_a_tier_holds_what_as_much_ram_holds(shape_seed):
 
 @pytest.mark.slow
 @pytest.mark.skipif(program_under_test() is None, reason="no server: build it or set BASALT_SERVER")
+@pytest.mark.axes("shape_seed")
 @pytest.mark.parametrize("shape_seed", COMPRESSION_SEEDS)
 def test_compression_holds_what_more_ram_holds(shape_seed):
     assert Round(draw_shape(shape_seed, has_compression=True)).run()["compressed values"] > 0

@@ -90,7 +90,7 @@ def test_a_fork_repeats_a_change_with_another_factor(knowledge):
 
 
 def test_round_trip(lab, knowledge, tiered):
-    assert_nothing_is_found(RoundTrip(lab, knowledge, batch=30, length=30), range(tiered(35, 70)))
+    assert_nothing_is_found(RoundTrip(lab, knowledge, batch=30, length=30), range(tiered(20, 70)))
 
 
 def test_round_trip_after_each_write(lab, knowledge):
@@ -98,12 +98,12 @@ def test_round_trip_after_each_write(lab, knowledge):
 
 
 def test_non_interference(lab, knowledge, tiered):
-    assert_nothing_is_found(NonInterference(lab, knowledge, length=30, probes=2), range(tiered(100, 200)))
+    assert_nothing_is_found(NonInterference(lab, knowledge, length=30, probes=2), range(tiered(50, 200)))
 
 
 def test_memory_amplification(lab, knowledge, tiered):
     """An ordinary build counts no work, so this checks only the two bounds on memory."""
-    assert_nothing_is_found(Amplification(lab, knowledge, patience=1, full_server_tries=1), range(tiered(30, 60)))
+    assert_nothing_is_found(Amplification(lab, knowledge, patience=1, full_server_tries=1), range(tiered(15, 60)))
 
 
 @pytest.mark.not_with("flash", reason="compares a database's memory, which includes flash, with the heap")

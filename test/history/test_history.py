@@ -30,7 +30,7 @@ def test_checker_self_test(history_program):
 
 @pytest.mark.parametrize("load", LOADS)
 def test_histories_are_consistent(history_program, server, load, long, tiered, seed):
-    result = run_load(history_program, server, load, tiered(0.3, 1.2) * long, seed)
+    result = run_load(history_program, server, load, tiered(0.15, 1.2) * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
@@ -38,7 +38,7 @@ def test_histories_are_consistent(history_program, server, load, long, tiered, s
 @pytest.mark.parametrize("load", ["expiring", "registers-types"])
 def test_histories_of_newer_commands_are_consistent(history_program, server, load, long, tiered, seed):
     """Not run against the reference Redis, which lacks MSETEX, JSON and sketches."""
-    result = run_load(history_program, server, load, tiered(0.3, 1.2) * long, seed)
+    result = run_load(history_program, server, load, tiered(0.15, 1.2) * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
@@ -76,17 +76,19 @@ def test_administrative_commands_have_a_place_in_the_order(history_program, new_
     primary = new_server(shards=shard_count, args={**ADMIN_ARGS, "repl-diskless-sync": "no"})
     replica = new_server(shards=2, args={"replicaof": ["127.0.0.1", primary.port]})
     wait_for_info(replica.client(), "replication", "master_link_status", "up")
-    result = run_load(history_program, primary, load, tiered(0.4, 0.8) * long, seed)
+    result = run_load(history_program, primary, load, tiered(0.25, 0.8) * long, seed)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_histories_are_consistent_beside_administrative_commands(history_program, new_server, long, tiered, seed):
+@pytest.mark.axes("load")
+@pytest.mark.parametrize("load", LOADS)
+def test_histories_are_consistent_beside_administrative_commands(history_program, new_server, load, long, seed):
     server = new_server(shards=3, args={**ADMIN_ARGS, "appendonly": "yes"})
-    for load in LOADS:
-        result = run_load(history_program, server, load, tiered(0.1, 0.15) * long, seed, more=["--noise"])
-        assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
+    result = run_load(history_program, server, load, 0.15 * long, seed, more=["--noise"])
+    assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
+@pytest.mark.long_tier("tests no code of the server")
 def test_administrative_workloads_accept_redis(history_program, new_server, seed):
     """Without admin-fences, which needs Redis 8.8."""
     server = new_server(program=REDIS, args=ADMIN_ARGS)

@@ -274,6 +274,7 @@ def test_the_invalidation_of_a_dropped_table_precedes_later_replies(new_server, 
     assert Push([b"invalidate", None]) in reader.pushes
 
 
+@pytest.mark.slow
 def test_a_flush_frees_a_large_tracking_table(new_server):
     """Freeing this many entries in quadratic time would outlast the wait."""
     server = new_server(shards=1)

@@ -410,6 +410,7 @@ def test_the_file_needs_no_final_newline(new_server):
     assert node("CLUSTER", "MYID") == before and node.nodes()[node.id].slots == ["0-16383"]
 
 
+@pytest.mark.axes("line_end")
 @pytest.mark.parametrize("line_end", [b"\n", b"\r\n"])
 def test_the_output_of_cluster_nodes_restores_the_file(new_server, line_end):
     """As in Redis 8.8, although it has no `vars` line."""
@@ -592,6 +593,7 @@ def return_blank(node):
     node.start()
 
 
+@pytest.mark.axes("voter")
 @pytest.mark.parametrize("voter", [None, *PEERS])
 def test_a_primary_that_returns_with_a_new_id_is_replaced_at_once(new_server, voter):
     """As in Valkey 9.1. Redis 8.8 never replaces it."""

@@ -38,6 +38,7 @@ def count_up(client):
     return last
 
 
+@pytest.mark.axes("acks")
 @pytest.mark.parametrize("acks, shards", [(0, 16), (1, 2)])
 def test_sigterm_hands_over_to_the_replica_that_answers(new_server, acks, shards):
     old, frozen, new = create(new_server, 1, 2, acks, shards)
@@ -55,6 +56,7 @@ def test_sigterm_hands_over_to_the_replica_that_answers(new_server, acks, shards
     assert int(new("GET", "b")) >= writer.result() > 0 and "has failed" not in new.server.log_since_start()
 
 
+@pytest.mark.axes("obstacle")
 @pytest.mark.parametrize("obstacle", ["no-failover", "stock", "majority"])
 def test_a_primary_that_cannot_hand_over_does_not_wait(new_server, obstacle):
     old, voter, replica = create(new_server, 2, [REDIS if obstacle == "stock" else None])
@@ -66,6 +68,7 @@ def test_a_primary_that_cannot_hand_over_does_not_wait(new_server, obstacle):
     assert f"without a handover: {'too few primaries' if obstacle == 'majority' else 'no Basalt replica'}" in old.server.log_since_start()
 
 
+@pytest.mark.axes("setting", "options")
 @pytest.mark.parametrize("setting, options", [(("save", "3600 1"), ()), (("shutdown-on-sigterm", "save"), ("SAVE",)), (("save", ""), ("SAVE",))],
                          ids=["save-points", "save-on-sigterm", "shutdown-save"])
 def test_a_replica_without_persistence_does_not_empty_a_cluster_that_is_restarted(new_server, setting, options):
@@ -86,6 +89,7 @@ def test_a_replica_that_has_just_been_allowed_to_take_over_does_so(new_server):
     assert old.server.terminate() == 0 and "The handover is complete" in old.server.log_since_start()
 
 
+@pytest.mark.axes("files")
 @pytest.mark.parametrize("files", [{"appendonly": "yes"}, {"save": "3600 1"}], ids=["aof", "snapshot"])
 def test_a_shard_restarts_after_a_handover_that_was_cut_short(new_server, files):
     """The primary is paused and fenced when its successor stops too."""

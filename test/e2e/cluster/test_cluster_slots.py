@@ -223,6 +223,7 @@ def test_an_aof_is_replayed_with_the_placement_that_wrote_it(new_server):
     assert [line.endswith(" placement striped") for line in manifest.splitlines() if " shard 0 " in line] == [True, False, True]
 
 
+@pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
 def test_keys_outside_database_0_stop_a_cluster_node(new_server, appendonly):
     server = new_server(shards=2, args={"appendonly": appendonly})

@@ -37,6 +37,7 @@ def manual():
         yield ManualTarget(listener)
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", PEERS)
 def test_every_type_moves_to_a_peer_and_back(new_server, redis_7, peer):
     ours, theirs = new_server(shards=3, args=DEBUG), new_server(program=peer, args=DEBUG)
@@ -90,6 +91,7 @@ def test_a_refused_key_stays_and_nothing_reaches_another_database(new_server):
     assert (client("DBSIZE"), target.client()("DBSIZE")) == (2, 0)
 
 
+@pytest.mark.axes("other")
 @pytest.mark.parametrize("other", ["SLOWLOG LEN", ("EVAL_RO", "return redis.call('DBSIZE')", 0)], ids=["administrative", "retried"])
 def test_a_transaction_does_not_wait_for_its_own_migration(new_server, other):
     client, target = new_server(shards=4, args={"slowlog-log-slower-than": -1}).client(timeout=10), new_server()
@@ -115,6 +117,7 @@ def test_a_slow_target_delays_only_writes_to_the_moving_keys(new_server, manual)
     assert server.start().client()("GET", "k") == b"1"
 
 
+@pytest.mark.axes("lines")
 @pytest.mark.parametrize("lines", [("HSET k a 1 b 2", "HPEXPIRE k 1 FIELDS 1 a"), ("SADD k a b", "SPEXPIRE k 1 MEMBERS 1 a")], ids=["hash", "set"])
 def test_a_key_moves_although_a_part_of_it_expires_meanwhile(new_server, manual, lines):
     server = new_server(args=DEBUG)

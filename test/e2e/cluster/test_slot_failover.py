@@ -70,6 +70,7 @@ def check_counter(source, target):
     wait_until(lambda: target.client.pipeline("ASKING", "GET {b}n")[1] == b"100")
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [PATIENT, ACKED], ids=["asynchronous", "acknowledged"])
 def test_an_open_slot_survives_failovers_on_both_sides(new_server, args):
     source, target, new_source, new_target = nodes = create_cluster(new_server, 2, 2, args=args)
@@ -125,6 +126,7 @@ def test_a_replica_of_valkey_learns_its_open_slots(new_server, peer):
     assert [slots for slots in new_source.nodes()[new_source.id].slots if slots[0] == "["] == [f"[{SLOT}->-{new_target.id}]"]
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [REDIS, *VALKEY])
 def test_a_stock_replica_ignores_the_slot_record(new_server, peer):
     source, target, replica = create_cluster(new_server, 2, [peer])
@@ -163,6 +165,7 @@ def test_setslot_and_migrate_wait_for_the_replica(new_server):
     wait_until(lambda: owns(target))
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [ACKED, PATIENT], ids=["acked", "async"])
 def test_the_source_keeps_its_keys_when_fix_gives_the_slot_to_the_target(new_server, args):
     """The steps of redis-cli --cluster fix if both nodes have keys, with a heartbeat in the middle."""
@@ -178,6 +181,7 @@ def test_the_source_keeps_its_keys_when_fix_gives_the_slot_to_the_target(new_ser
     assert target("MGET", "{b}n", "{b}stays") == [b"100", b"1"]
 
 
+@pytest.mark.axes("has_keys")
 @pytest.mark.parametrize("has_keys", [True, False])
 def test_the_source_of_its_last_slot_becomes_a_replica_only_without_keys(new_server, has_keys):
     source, target = nodes = [Node(new_server, PATIENT) for _ in range(2)]
@@ -282,6 +286,7 @@ def test_a_replaced_destination_takes_no_slot(new_server, start_until):
     assert source("DBSIZE") == len(KEYS)
 
 
+@pytest.mark.axes("claims")
 @pytest.mark.parametrize("claims", [True, False], ids=["claims", "steps-down"])
 def test_without_acks_the_source_waits_for_a_replaced_destination(new_server, start_until, claims):
     """Redis 8.8.0 also keeps the pause, so a late claim loses no write before the timeout."""
@@ -352,6 +357,7 @@ def test_under_min_replicas_to_ack_only_the_destination_ends_the_pause(new_serve
     assert writer.reply() == 2
 
 
+@pytest.mark.axes("args", "epoch")
 @pytest.mark.parametrize("args", [PATIENT, ACKED], ids=["asynchronous", "acknowledged"])
 @pytest.mark.parametrize("epoch", [0, 3])
 def test_a_replica_that_has_had_no_heartbeat_from_its_primary_takes_over_its_slots(new_server, args, epoch):

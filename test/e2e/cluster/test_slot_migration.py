@@ -34,6 +34,7 @@ def increment(nodes, key, done):
         clients.reverse()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("peer", [pytest.param(None, marks=pytest.mark.smoke), *REDIS_8])
 def test_slots_move_there_and_back_under_load(new_server, peer):
     nodes = a, b, replica_a, replica_b = create_cluster(new_server, [None, peer], [peer, None], shards=3, args={"appendonly": "yes"})
@@ -140,6 +141,7 @@ def test_half_imported_keys_are_hidden_kept_and_cleaned_up(new_server, start_unt
     assert source("DBSIZE") == len(KEYS)
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [None, *REDIS_8])
 def test_a_replica_that_syncs_during_an_import_hides_and_deletes_its_keys(new_server, start_until, peer):
     """Redis 8.8.0 names the task only in the RDB field cluster-asm-task."""
@@ -168,6 +170,7 @@ def test_under_min_replicas_to_ack_slots_move_once_a_replica_has_their_keys(new_
     assert stored_keys(replica) == 2
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [None, *REDIS_8])
 def test_a_collection_above_the_protocol_limits_moves(new_server, peer):
     limits = {"proto-max-bulk-len": "1mb", "client-query-buffer-limit": "1mb", "appendonly": "yes"}
@@ -222,6 +225,7 @@ def test_imported_keys_neither_expire_nor_are_evicted(new_server, start_until):
 
 @pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 @pytest.mark.not_with("compress", reason="expects eviction or OOM, but its values fit when compressed")
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-lru"])
 def test_a_full_cache_makes_room_for_an_import_unless_it_cannot_fit(new_server, policy):
     source, dest = create_cluster(new_server, 2, args={"maxmemory-policy": policy, "repl-timeout": 3600})
@@ -237,6 +241,7 @@ def test_a_full_cache_makes_room_for_an_import_unless_it_cannot_fit(new_server, 
     assert source("DBSIZE") == 1500
 
 
+@pytest.mark.axes("limit")
 @pytest.mark.parametrize("limit", [("client-output-buffer-limit", "normal 1mb 0 0"), ("maxmemory-clients", "1mb")], ids=lambda pair: pair[0])
 def test_limits_for_clients_do_not_end_a_migration(new_server, limit):
     """As in Redis 8.8.0."""
@@ -452,6 +457,7 @@ def test_indexes_do_not_move_to_a_redis_that_lacks_only_search(new_server, peer)
     assert status(dest)["state"] != "completed"
 
 
+@pytest.mark.axes("cause")
 @pytest.mark.parametrize("cause", ["canceled", "restarted", "emptied"])
 def test_a_primary_without_slots_follows_the_indexes(new_server, start_until, cause):
     """A TEMPORARY one whose end it missed would delete the keys that MIGRATE brings later."""
@@ -590,6 +596,7 @@ def test_libraries_are_migrated_beyond_the_limits_of_the_destination(new_server)
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.axes("last_slot")
 @pytest.mark.parametrize("last_slot", [8000, 16383])
 def test_slots_that_move_during_a_deletion_keep_no_key_without_the_index(new_server, last_slot):
     source, dest = with_empty_node(new_server, shards=3)

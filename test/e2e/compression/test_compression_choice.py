@@ -175,6 +175,7 @@ def test_both_directives_apply_to_existing_data(new_server):
     assert has(client, records(TRAINED))
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", pytest.param("noeviction", marks=pytest.mark.slow)])
 def test_turning_it_off_on_a_full_server_loses_no_key(new_server, policy):
     client = new_server(shards=2, args=FULL | {"maxmemory-policy": policy}).client()

@@ -46,6 +46,7 @@ def test_a_dictionary_is_replaced_when_the_data_changes(new_server):
     assert has(client, new[:3000], "k:1-")
 
 
+@pytest.mark.axes("prefix", "db", "family", "count")
 @pytest.mark.parametrize(("prefix", "db", "family", "count"), [("session:", 0, 1, 2), ("session:", 0, 0, 1), ("k:", 1, 0, 2)],
                          ids=["other-data", "same-data", "other-database"])
 def test_kinds_share_a_dictionary_only_if_they_are_alike_and_in_one_database(new_server, prefix, db, family, count):
@@ -56,6 +57,7 @@ def test_kinds_share_a_dictionary_only_if_they_are_alike_and_in_one_database(new
     assert stat(client, "compression_dictionaries") == count
 
 
+@pytest.mark.axes("commands")
 @pytest.mark.parametrize("commands", [["FLUSHDB"], ["FLUSHALL ASYNC"], ["SWAPDB 0 1", "SELECT 1", "FLUSHDB"]], ids=" ".join)
 def test_a_flush_drops_the_dictionary(new_server, commands):
     _, client = start_compressed(new_server)

@@ -122,6 +122,7 @@ def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at
         assert next(replies) and client("DBSIZE") == len(keys) and all(replies)
 
 
+@pytest.mark.axes("way", "command")
 @pytest.mark.parametrize("way, command", [("mget", "EXPIRE k:1 1000"), pytest.param("mget", "RM 0 MATCH none*", marks=pytest.mark.slow),
                                           pytest.param("lent", "EXPIRE k:1 1000", marks=pytest.mark.slow)])
 def test_a_command_does_not_wait_for_each_client_that_never_reads(new_server, way, command):

@@ -84,6 +84,7 @@ def test_small_kinds_do_not_keep_a_later_one_of_a_load_from_its_dictionary(new_s
     assert stat(client, "evicted_keys") == 0
 
 
+@pytest.mark.axes("maxmemory", "db_count", "count")
 @pytest.mark.parametrize(("shards", "maxmemory", "db_count", "count"), [(2, 0, 7, 10000), (16, 0, 7, 10000), (2, "90mb", 12, 7000)])
 def test_limited_databases_get_their_dictionaries_before_they_evict(new_server, shards, maxmemory, db_count, count):
     """There are more databases than samples, and each fits only with a dictionary. Redis 8.8 has neither feature.
@@ -189,6 +190,7 @@ def test_the_keys_file_has_no_dictionary_of_a_flushed_database(new_server):
     assert b"basalt-dictionary" not in (server.data_dir / "dump.rdb.keys").read_bytes()
 
 
+@pytest.mark.axes("enabled")
 @pytest.mark.parametrize("enabled", ["yes", "no"])
 def test_a_warm_restart_keeps_the_dictionaries_of_flash_records(new_server, flash_dir, enabled):
     """A record alone would shrink to less than flash-min-value-size."""

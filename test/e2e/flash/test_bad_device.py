@@ -374,6 +374,7 @@ def test_a_hung_read_fails_but_evicts_nothing(start):
     wait_until(lambda: client("PING") == "PONG" and client("GET", BAD) == value(BAD))
 
 
+@pytest.mark.axes("point")
 @pytest.mark.parametrize("point", ["read", "write"])
 def test_a_shutdown_closes_the_aof_and_leaves_a_hung_device(start, point):
     server, client = start({"appendonly": "yes", "appendfsync": "no"}, failpoints=True)

@@ -68,7 +68,7 @@ def assert_no_harm(client, may_block=False):
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0)
 
 
-@pytest.mark.axes("policy")
+@pytest.mark.axes("policy", "value")
 @pytest.mark.parametrize("shards, policy, value", [(1, "noeviction", NOISE), (4, "allkeys-lru", NOISE), (64, "allkeys-lru", NOISE),
                                                    (4, "noeviction", NOISE[:100] * 1000)], ids=["1", "4", "64", "compressed"])
 def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, policy, value):
@@ -134,6 +134,7 @@ def read_slowly_until_answered(readers, client):
     pytest.fail("the client waits for the slow readers")
 
 
+@pytest.mark.axes("reader_count")
 @pytest.mark.parametrize("reader_count", [1, 3])
 def test_slow_readers_do_not_hold_up_other_clients(start, reader_count):
     """One reply leaves the budget. Three take more than an eighth of maxmemory, so that large cold reads must wait, but not the whole shard."""
@@ -195,6 +196,7 @@ def test_a_pipeline_on_values_in_ram_also_runs_at_the_pace_of_its_client(start, 
 
 
 @pytest.mark.slow
+@pytest.mark.axes("work")
 @pytest.mark.parametrize("work", ["snapshot", "index"])
 def test_the_shards_take_turns_to_read_large_values_for_their_tasks(start, work):
     server = start(16, shards=16, flash_mb=256)
@@ -374,7 +376,7 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, tiere
 
 
 @pytest.mark.slow
-@pytest.mark.axes("form", "prefix")
+@pytest.mark.axes("form", "prefix", "value")
 @pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, "")])
 @pytest.mark.parametrize("value", [NOISE, NOISE[:100] * 1000, random.Random(1).randbytes(2_000_000)], ids=["plain", "compressed", "split"])
 def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, form, shards, prefix, value):

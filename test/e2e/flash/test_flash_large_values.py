@@ -175,6 +175,7 @@ def test_a_value_that_the_file_cannot_hold_wears_nothing(start, policy):
     assert client("GET", "large2") == large(2)
 
 
+@pytest.mark.axes("restart")
 @pytest.mark.parametrize("restart", ["warm", "snapshot", "aof"])
 def test_large_values_survive_a_restart_with_other_shards(start, request, restart):
     directory = flash.new_directory()

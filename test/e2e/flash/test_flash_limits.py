@@ -27,7 +27,7 @@ def stat(client, name):
 run = functools.partial(run_all, depth=50)
 
 
-@pytest.mark.axes("rows", "total_mb")
+@pytest.mark.axes("rows", "total_mb", "policy")
 @pytest.mark.parametrize("policy, rows, total_mb", [
     ("noeviction", [(50, 50), (2, 20_000)], 12),
     ("allkeys-lru", [(50, 50), (2, 20_000)], 12),

@@ -233,6 +233,7 @@ def test_blocked_moves_to_cold_lists_directly_follow_the_push(start, push):
     assert stat(client, "flash_reads") == 2 and stat(client, "flash_blocking_reads") == 0
 
 
+@pytest.mark.axes("other_work")
 @pytest.mark.parametrize("other_work", ["indexing", "spilling"])
 def test_a_busy_global_transaction_keeps_its_values_while_the_shards_do_other_work(start, other_work):
     client, keys, members = start({"busy-reply-threshold": 1}, shards=4).client(), "abcd", 5000

@@ -57,6 +57,7 @@ def test_unused_small_keys_leave_the_hot_values_a_share_of_ram(start, policy):
     assert client("EXISTS", *(f"hot{i}" for i in range(150))) > 140
 
 
+@pytest.mark.axes("read")
 @pytest.mark.parametrize("read", ["GET k{}", "GETEX k{} EX 1000"])
 def test_an_unchanged_value_is_not_written_again(start, read):
     client = start().client()

@@ -161,6 +161,7 @@ def test_failed_starts_keep_the_only_copy(new_server):
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.axes("stop")
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
 def test_an_interrupted_load_that_has_spilled_is_repeated(new_server, stop):
     server, client = filled(new_server)
@@ -263,6 +264,7 @@ def test_a_bad_device_at_the_shutdown_leaves_the_aof(new_server, point, action):
     assert has(start(server, is_warm=False), 1)
 
 
+@pytest.mark.axes("point", "save")
 @pytest.mark.parametrize("point, save", [("manifest_open", ""), ("base_write", ""), ("base_write", "3600 1"), ("base_fsync", ""), ("increment_fsync", "")])
 def test_a_backup_whose_disk_hangs_costs_no_data(new_server, point, save):
     server, client = filled(new_server, {"save": save}, program=failpoint_program())
@@ -276,6 +278,7 @@ def test_a_backup_whose_disk_hangs_costs_no_data(new_server, point, save):
     assert client("BACKUP", "START") == "OK"
 
 
+@pytest.mark.axes("point", "option")
 @pytest.mark.parametrize("point, option", [("snapshot_write", "NOW"), ("snapshot_fsync", "NOW"), ("snapshot_write", "FORCE")])
 def test_a_hanging_bgsave_costs_no_data_without_force(new_server, point, option):
     server, _ = filled(new_server, program=failpoint_program())
@@ -295,6 +298,7 @@ def test_a_hanging_bgsave_costs_no_data_without_force(new_server, point, option)
     operator.close()
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{}, AOF], ids=["none", "aof"])
 def test_a_restart_repairs_unreadable_values_if_it_can(new_server, args):
     server, _ = filled(new_server, args)
@@ -335,6 +339,7 @@ def test_more_shards_collect_a_file_with_few_free_regions(new_server):
     assert has(client, keys=range(len(keys) + 500))
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{}, AOF, {"save": "3600 1"}, {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 20000}],
                          ids=["none", "aof", "save", "acks"])
 def test_both_roles_resynchronize_partially(new_server, args):
@@ -403,6 +408,7 @@ def test_deleting_an_outdated_snapshot_keeps_the_only_copy(new_server):
     assert has(start(server), 1)
 
 
+@pytest.mark.axes("is_running")
 @pytest.mark.parametrize("is_running", [False, True], ids=["stopped", "running"])
 def test_the_operator_chooses_between_a_new_snapshot_and_the_only_copy(new_server, is_running):
     server, _ = with_old_snapshot(new_server)

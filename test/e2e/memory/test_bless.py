@@ -68,6 +68,7 @@ def test_a_scan_skips_the_parts_of_the_table_without_marks(new_server):
     assert client.do("BLESS SCAN 0 NO-EVICT COUNT 3")[0] != b"0"
 
 
+@pytest.mark.axes("has_flash")
 @pytest.mark.parametrize("has_flash", [False, True])
 def test_the_mark_follows_a_model_in_every_copy(new_server, flash_dir, has_flash):
     flash = flash_dir() | {"flash-size": "8mb", "flash-spill-all": "yes"} if has_flash else {}
@@ -149,6 +150,8 @@ def test_a_pipeline_of_new_blessed_keys_stays_near_maxmemory(new_server):
     assert 2 << 20 < int(info(client, "used_memory_dataset")) < 6 << 20
 
 
+@pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
+@pytest.mark.axes("device")
 @pytest.mark.parametrize("device", ["full", "broken"])
 def test_flash_takes_blessed_values_and_drops_none(new_server, flash_dir, device):
     args = DEBUG | flash_dir() | {"flash-size": "8mb", "maxmemory": "4mb", "maxmemory-policy": "allkeys-lru"}

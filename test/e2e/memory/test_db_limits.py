@@ -81,6 +81,7 @@ def test_config_rewrite_keeps_the_limits(new_server, tmp_path):
 
 # ---- one database
 
+@pytest.mark.axes("prefix")
 @SHARDS
 @pytest.mark.parametrize("prefix", ["k", "{tag}"])
 def test_each_database_evicts_or_refuses_by_its_own_policy(new_server, shards, prefix):
@@ -241,6 +242,7 @@ def test_shared_field_names_do_not_take_a_database_beyond_its_limit(new_server):
     wait_until(lambda: stat(plain, "used_memory_dataset") - before < 1.1 * LIMIT)
 
 
+@pytest.mark.axes("removal")
 @pytest.mark.parametrize("removal", [["FLUSHDB ASYNC"], [("DEL", *(f"{{{n}}}" for n in range(400)))], [("MOVE", f"{{{n}}}", 0) for n in range(400)]],
                          ids=["FLUSHDB", "DEL", "MOVE"])
 def test_the_names_of_removed_hashes_stop_counting_at_once(new_server, removal):
@@ -393,6 +395,7 @@ def test_a_replica_counts_but_follows_its_primary(new_server):
     assert replica_queue("DBSIZE") == 3 * KEYS_PER_MIB and is_oom(replica_queue("SET", "more", "x"))
 
 
+@pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_a_load_keeps_all_keys_and_what_each_policy_knows_of_them(new_server, appendonly):
     server, client, cache, queue = start(new_server, limits=[CACHE, LIMIT, "allkeys-lfu", QUEUE, LIMIT, "noeviction"], appendonly=appendonly)

@@ -49,6 +49,7 @@ def full_cache(server, policy, prefix="old"):
     return client
 
 
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-lrm", "volatile-ttl"])
 def test_new_keys_under_one_tag_replace_the_old_keys_of_all_shards(server, policy):
     client = full_cache(server, policy)
@@ -64,6 +65,7 @@ def test_old_keys_of_one_tag_and_database_make_room_everywhere(server):
     assert kept(client, "new", KEYS // 2) >= 0.99 * KEYS // 2  # a shard evicts its own keys while the tag's owner has no CPU
 
 
+@pytest.mark.axes("db", "prefix")
 @pytest.mark.parametrize("db, prefix", [(0, "{tenant}"), (3, "new")])
 def test_random_eviction_gives_every_key_a_similar_chance(server, db, prefix):
     """One keyspace keeps 1 - 1/e = 0.63 of the new keys, and four shards 0.71. Evicting only on the tag's shard
@@ -108,6 +110,7 @@ def test_eviction_of_small_keys_keeps_up_with_large_writes(server):
     assert used < maxmemory + MB / 2
 
 
+@pytest.mark.axes("appendonly", "is_lent")
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 @pytest.mark.parametrize("is_lent", [False, True])
 def test_a_key_that_a_pipeline_keeps_locked_is_evicted(server, new_server, appendonly, is_lent):

@@ -89,6 +89,7 @@ def put_conventions(client, count):
     put(client, (key(n, rng) for key in CONVENTIONS.values() for n in range(count)))
 
 
+@pytest.mark.axes("count")
 @pytest.mark.parametrize("count", [30, 1500], ids=["all keys are sampled", "few keys are sampled"])
 def test_conventions_are_found_at_any_shard_count(new_server, count):
     reports = []
@@ -146,6 +147,7 @@ RANDOM_NAMES = {
 }
 
 
+@pytest.mark.axes("large_count")
 @pytest.mark.parametrize("large_count", [0, 60], ids=["equal sizes", "mixed sizes"])
 def test_random_identifiers_make_no_groups(new_server, large_count):
     client, rng, found = new_server(shards=2).client(), random.Random(4), {}
@@ -337,6 +339,7 @@ def test_progress_is_shown_and_keys_count_once_while_the_table_grows(new_server)
     assert percents == sorted(percents) and len(set(percents)) > 1 and progress(admin) == (0, 0)
 
 
+@pytest.mark.axes("how")
 @pytest.mark.parametrize("how", ["close", "kill"])
 def test_a_report_ends_with_its_connection(new_server, how):
     admin, user = start_slow_report(new_server)
@@ -346,6 +349,7 @@ def test_a_report_ends_with_its_connection(new_server, how):
     assert "failed_calls=1" in info_dict(admin("INFO", "commandstats"))["cmdstat_memory|prefixes"]
 
 
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", ["FLUSHALL", "SWAPDB 0 1", "ACL SETUSER app resetkeys"])
 def test_the_keys_vanish_during_a_report(new_server, command):
     admin, user = start_slow_report(new_server, 120 if "ACL" in command else 2000)  # for a changed user it ends, and starts again

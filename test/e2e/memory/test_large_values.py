@@ -140,6 +140,7 @@ def test_readers_of_one_value_evict_nothing(fresh):
     wait_until(lambda: 11 * MB < info(control, "mem_clients_normal") < 20 * MB)
 
 
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", [b"%s", b"MULTI\r\n%sEXEC\r\n"], ids=("plain", "multi"))
 def test_a_value_exists_once_from_set_to_get(fresh, command):
     client = fresh.client()

@@ -54,6 +54,7 @@ def test_a_busy_key_expires(new_server, locker, stat, create):
     assert read_stat(admin, stat) == 1
 
 
+@pytest.mark.axes("locker")
 @pytest.mark.parametrize("locker", LOCKERS)
 def test_the_logs_have_each_deletion_before_the_later_writes(new_server, locker):
     """Each field lives for a moment, and is soon written again for good. A misplaced HDEL would lose it on replay."""

@@ -69,6 +69,7 @@ def test_a_cross_shard_command_is_rejected_atomically(client):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random"])
 def test_eviction_keeps_memory_at_the_limit(client, policy):
     client("CONFIG", "SET", "maxmemory-policy", policy)
@@ -81,6 +82,7 @@ def test_eviction_keeps_memory_at_the_limit(client, policy):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"])
 def test_volatile_policies_keep_keys_without_a_ttl(client, policy):
     client("CONFIG", "SET", "maxmemory-policy", policy)

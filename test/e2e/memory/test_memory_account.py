@@ -190,6 +190,7 @@ UNUSED_MEMORY = {
 }
 
 
+@pytest.mark.axes("case")
 @pytest.mark.parametrize("case", UNUSED_MEMORY)
 def test_nothing_is_evicted_for_memory_that_a_command_does_not_keep(new_server, case):
     server = new_server(shards=2)
@@ -369,7 +370,7 @@ def full(new_server):
     return client
 
 
-@pytest.mark.axes("count")
+@pytest.mark.axes("count", "command")
 @pytest.mark.parametrize("command, count", [("HDEL {}", 1), ("HDEL {}", 3), ("HDEL {}", 20), ("HGETDEL {} FIELDS 3", 3),
                                             ("HEXPIRE {} 0 FIELDS 3", 3), ("HGETEX {} PXAT 1 FIELDS 3", 3)])
 def test_deleting_fields_does_not_enlarge_shared_hashes(full, seed, command, count):
@@ -449,6 +450,7 @@ def test_the_documents_of_a_backlog_do_not_each_get_an_overdraft(new_server):
 
 
 @pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
+@pytest.mark.axes("has_query")
 @pytest.mark.parametrize("has_query", [False, True])
 def test_indexing_waits_for_eviction(new_server, has_query):
     server = new_server(shards=1, args={"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"})
@@ -473,6 +475,7 @@ def test_a_replica_leaves_out_the_document_that_its_primary_has_left_out(new_ser
     assert reader.do("FT.SEARCH i * NOCONTENT") == writer.do("FT.SEARCH i * NOCONTENT") == [1, b"fits"]
 
 
+@pytest.mark.axes("distinct_words", "words")
 @pytest.mark.parametrize("distinct_words, words", [(100, 100000), (8000, 8000)])
 def test_a_document_is_still_indexed_after_a_full_server_has_loaded_it(new_server, distinct_words, words):
     server = new_server(shards=1, args={"slowlog-log-slower-than": -1})

@@ -92,6 +92,7 @@ def used_bytes(client):
     return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{"appendonly": "yes"}, {"cluster-enabled": "yes"}], ids=["aof", "cluster"])
 def test_a_feature_neither_takes_nor_hides_memory_on_each_shard(start, args):
     client = start(64, 8, **args, **{"cluster-slot-stats-enabled": "yes"}).client()
@@ -160,6 +161,7 @@ def test_the_default_shard_count_respects_maxmemory(new_server):
     assert "The number of shards is 2: as configured" in new_server(shards=2, args={"maxmemory": "31mb"}).log()
 
 
+@pytest.mark.axes("at_start")
 @pytest.mark.parametrize("at_start", [True, False], ids=["file", "config set"])
 def test_small_databases_with_limits_take_little_and_all_of_it_counts(start, at_start):
     count, empty = 200, start(64, 0, databases=200)
@@ -174,6 +176,7 @@ def test_small_databases_with_limits_take_little_and_all_of_it_counts(start, at_
 
 
 @pytest.mark.fails_with_many_shards("the fixed memory of the shards exceeds the test's bound")
+@pytest.mark.axes("megabytes")
 @pytest.mark.parametrize("megabytes", [0, 1024])
 def test_the_limit_of_a_database_starts_defragmentation(start, megabytes):
     client = start(4, megabytes, **{"db-maxmemory": [0, "24mb", "allkeys-random"]}).client()

@@ -75,6 +75,7 @@ def test_writers_that_take_turns_stay_within_maxmemory(start):
         assert node.growth() <= 1.12 * 20 * MB + node.slack
 
 
+@pytest.mark.axes("kind")
 @pytest.mark.parametrize("kind", WRITES)
 def test_a_write_reuses_the_free_blocks_of_the_owner(new_server, kind):
     node = Node(new_server, 4)
@@ -102,6 +103,7 @@ def test_deleted_data_returns_to_the_operating_system(start):
 
 
 @pytest.mark.fails_with_many_shards("the fixed memory of the shards exceeds the test's bound")
+@pytest.mark.axes("kind")
 @pytest.mark.parametrize("kind", ["EVAL", "FCALL"])
 def test_script_garbage_returns_to_the_operating_system(start, kind):
     """Redis has one interpreter. Here each shard would keep the arguments, replies and garbage of its last script."""

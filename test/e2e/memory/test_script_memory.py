@@ -186,6 +186,7 @@ def test_a_refusal_does_not_affect_the_other_keys_of_a_transaction(new_server, s
     assert (replies[0], replies[1].code, replies[2]) == (1, "OOM", "OK")
 
 
+@pytest.mark.axes("rebuild")
 @pytest.mark.parametrize("shards", [1, 4])
 @pytest.mark.parametrize("rebuild", [["MULTI", "DEL copy", "COPY set copy", "EXEC"],
                                      script("local t = redis.call('SMEMBERS', 'copy') redis.call('DEL', 'copy') "
@@ -322,6 +323,7 @@ def test_each_shard_counts_only_the_table_slots_of_a_loaded_script(new_server):
 REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [None, *REDIS_8])
 def test_a_replica_has_the_writes_that_ran_before_a_limit_was_reached(new_server, peer):
     server = new_server(shards=3, args=DEBUG | {"repl-diskless-sync-delay": 0, "repl-backlog-size": "16kb"})  # the backlog counts only at the next tick

@@ -184,6 +184,7 @@ def wait_for_heartbeats(node, count):
     wait_until(lambda: int(node.info("cluster_stats_messages_pong_received")) >= before + count)
 
 
+@pytest.mark.axes("replicas")
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_a_primary_without_a_fit_replica_keeps_serving_reads(new_server, replicas):
     """As in Redis 8.8. Announcing its failure would take the whole cluster down."""
@@ -265,6 +266,7 @@ def test_a_stopped_replica_is_elected_only_when_it_applies_again(new_server):
     wait_until(lambda: replica("GET", KEY) == b"%d" % count, seconds=90)
 
 
+@pytest.mark.axes("slot_owner")
 @pytest.mark.parametrize("slot_owner", ["{b}", "{bar}"])  # on shards 0 and 1
 def test_a_replaced_primary_serves_no_stale_keys_beside_its_stuck_script(new_server, slot_owner):
     primary, _, _, replica = cluster_with(new_server, 1, args={"busy-reply-threshold": 100})

@@ -50,6 +50,7 @@ def wait_for_expiry(client):
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.axes("context")
 @pytest.mark.parametrize("context", CONTEXTS)
 def test_commands_on_large_values_stay_small(new_server, context):
     server = new_server(shards=4, args=AOF)

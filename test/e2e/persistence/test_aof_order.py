@@ -48,6 +48,7 @@ def test_a_script_that_waits_for_a_cross_shard_transaction(new_server):
     assert_survives_kill(server, "LRANGE {a}list 0 -1")
 
 
+@pytest.mark.axes("tenacity", "key")
 @pytest.mark.parametrize("tenacity", [10, 100])
 @pytest.mark.parametrize("key", ["KEYS[1]", "'{a}large'"])
 def test_eviction_by_a_script_that_has_waited(new_server, key, tenacity):

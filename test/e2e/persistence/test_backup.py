@@ -113,6 +113,7 @@ def test_transactions_scripts_and_permissions(new_server):
     assert all(is_error(client("BACKUP", word), "NOPERM") for word in ("START", "SEAL", "STATUS", "LIST", "ABORT", "CLEANUP"))
 
 
+@pytest.mark.slow
 @pytest.mark.smoke
 @pytest.mark.axes("appendonly")
 @APPENDONLY

@@ -153,6 +153,7 @@ def watch_progress(client):
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.axes("shard_count", "source")
 @pytest.mark.parametrize("shard_count, source", [(1, "aof"), (4, "aof"), (16, "aof"), (4, "rdb"), (4, "primary")])
 def test_progress_is_steady(new_server, shard_count, source):
     """As in Redis 8.8, INFO is answered throughout a load, and the percentage rises. In the AOF, a few kilobytes of slow commands

@@ -45,6 +45,7 @@ def state(client):
     return client("DEBUG", "DIGEST"), pending, client("HPEXPIRETIME", "hash", "FIELDS", 1000, *range(1000))
 
 
+@pytest.mark.axes("kind")
 @pytest.mark.parametrize("shards", (1, 4, 16))
 @pytest.mark.parametrize("kind", ("BGSAVE", "BGREWRITEAOF", "PSYNC"))
 def test_writes_to_large_values_during_a_snapshot(new_server, shards, kind, seed):

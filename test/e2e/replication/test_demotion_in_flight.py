@@ -38,12 +38,14 @@ def primary(new_server):
     return new_server(shards=SHARDS, args={"visiting": "no", "repl-diskless-sync-delay": 0})
 
 
+@pytest.mark.axes("keys")
 @pytest.mark.parametrize("keys", [[LOCKED], [LOCKED, OTHER]], ids=["one key", "two shards"])
 def test_a_pop_does_not_stay_blocked(primary, keys):
     reply = run_during_demotion(primary, ("BLPOP", *keys, 0))
     assert isinstance(reply, Error) and reply.startswith(("READONLY", "UNBLOCKED"))
 
 
+@pytest.mark.axes("commands")
 @pytest.mark.parametrize("commands", [
     [("BLPOP", LOCKED, OTHER, 0)],
     [("MULTI",), ("LPOP", OTHER), ("EVAL", READS_ALL_SHARDS, 1, LOCKED), ("EXEC",)],
@@ -58,6 +60,7 @@ def test_a_retried_write_is_replicated_or_refused(new_server, primary, commands)
     assert admin("LLEN", OTHER) == replica("LLEN", OTHER) == 1 + is_refused
 
 
+@pytest.mark.axes("queued", "last", "expected")
 @pytest.mark.parametrize("queued, last, expected", [
     ([], ("BLPOP", "key", 0), "UNBLOCKED"),
     (["MULTI", "INCR key", ("EVAL", "return redis.call('incr', KEYS[1])", 1, "key"), "DBSIZE"], ("EXEC",), [1, 2, 1]),

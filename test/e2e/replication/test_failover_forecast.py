@@ -140,6 +140,7 @@ def test_a_cluster_counts_min_replicas_to_write_too(new_server):
     wait_until(lambda: all(f"{lost.address} has no link to the primary" in answer(node) for node in nodes))
 
 
+@pytest.mark.axes("mode")
 @pytest.mark.parametrize("mode", ["sentinel", "cluster"])
 def test_a_replica_that_cannot_save_its_state_is_named_until_it_can_vote_again(site, new_server, mode):
     """It has no persistence, so nothing else would notice."""

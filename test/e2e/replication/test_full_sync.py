@@ -56,6 +56,7 @@ def test_large_values_are_streamed_while_keys_change_and_the_replica_pauses(prim
 
 
 @pytest.mark.not_with("flash", reason="expects overwritten values to fill a snapshot's buffer, which keeps only their stubs")
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", ["SET", "RPUSH"])
 def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(primary, command):
     client = primary.client()
@@ -96,6 +97,7 @@ def test_a_diskless_sync_finishes_under_small_writes_to_large_values(new_server,
 
 
 @pytest.mark.not_with("flash", reason="expects overwritten values to fill a snapshot's buffer, which keeps only their stubs")
+@pytest.mark.axes("tags", "limit", "fits")
 @pytest.mark.parametrize("tags, limit, fits", [("a", "48mb", True), ("abcd", "24mb", False)])
 def test_the_shards_share_one_limit_for_changed_keys(new_server, tags, limit, fits):
     server = new_server(shards=8, args=ARGS | {"snapshot-buffer-limit": limit})
@@ -108,6 +110,7 @@ def test_the_shards_share_one_limit_for_changed_keys(new_server, tags, limit, fi
     assert (raw.rdb is not None) == fits
 
 
+@pytest.mark.axes("ending")
 @pytest.mark.parametrize("ending", ["leave", "timeout", "shutdown"])
 def test_a_stuck_snapshot_ends_with_its_replica(primary, ending):
     client = primary.client()
@@ -158,6 +161,7 @@ def test_redis_8_is_taken_for_8_0_until_a_command_needs_more(primary):
     assert RawReplica(primary, raw.replid, raw.offset + 1, REDIS_8).reply.startswith("+CONTINUE")
 
 
+@pytest.mark.axes("options")
 @pytest.mark.parametrize("options", [REDIS_8, REDIS_8 + EOF], ids=["file", "streamed"])
 def test_redis_8_is_taken_for_8_8_once_a_value_needs_it(primary, options):
     primary.client().do("XADD s IDMP p i * f v")
@@ -182,6 +186,7 @@ def test_redis_cli_fetches_only_the_functions(primary, new_server):
 
 # ---- restarts ----
 
+@pytest.mark.axes("persistence")
 @pytest.mark.parametrize("persistence", [{"save": "3600 1"}, {"appendonly": "yes"}])
 def test_replicas_resume_after_a_clean_restart_of_the_primary(new_server, persistence):
     """Keys expire before, during and after the restart."""

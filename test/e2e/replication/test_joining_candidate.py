@@ -36,6 +36,7 @@ def expect_settled_winner(settled, joining):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("stop")
 @STOPS
 def test_a_sentinel_prefers_a_settled_replica(site, stop):
     old, *settled, sentinel = deploy(site, [], [], [])
@@ -49,6 +50,7 @@ def test_a_sentinel_prefers_a_settled_replica(site, stop):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("stop")
 @STOPS
 def test_a_cluster_prefers_a_settled_replica(new_server, stop):
     old, *voters = create_cluster(new_server, 3)

@@ -55,6 +55,7 @@ class Callable:
             return client(*args)
 
 
+@pytest.mark.axes("forget_history")
 @pytest.mark.parametrize("forget_history", [change_the_id, free_the_backlog])
 def test_a_cluster_s_primary_keeps_its_keys(new_server, forget_history):
     primary, replica = create_cluster(new_server, 1, 1, shards=1, args={"cluster-node-timeout": 600000, "repl-timeout": 600})

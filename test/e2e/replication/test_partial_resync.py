@@ -26,6 +26,7 @@ def leave_gap(primary, proxy, replica, seed):
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
+@pytest.mark.axes("is_chained")
 @pytest.mark.parametrize("is_chained", [False, True])
 def test_the_link_carries_the_gap_of_a_partial_resync(proxied, node, is_chained, seed):
     primary, proxy, replica = proxied

@@ -45,6 +45,7 @@ def assert_whole(primary, *replicas):
     assert increment(primary) == 3
 
 
+@pytest.mark.axes("change", "loses_state")
 @pytest.mark.parametrize("change, loses_state", [(by_command, False), (by_command, True), (by_restart, False)])
 def test_replicas_follow_a_crashed_primary_whose_group_is_dissolved(site, change, loses_state):
     primary, present, away = crash_without_a_replica(site, loses_state)
@@ -88,6 +89,7 @@ def test_a_report_from_before_accept_data_causes_no_failover(site):
     wait_until(lambda: "-failover-abort-master-is-back" in sentinel.log_since_start())
 
 
+@pytest.mark.axes("change")
 @pytest.mark.parametrize("change", [by_command, by_restart])
 def test_the_setting_may_return_before_the_replicas(site, change):
     primary, present, away = crash_without_a_replica(site)
@@ -98,6 +100,7 @@ def test_the_setting_may_return_before_the_replicas(site, change):
     assert_whole(primary, present.start(), away.start())
 
 
+@pytest.mark.axes("stop")
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
 def test_a_restart_does_not_turn_off_a_setting_that_was_never_saved(site, stop):
     """The primary returns empty, and is replaced. Source: REPLICATION.md."""
@@ -148,6 +151,7 @@ def test_a_forced_successor_may_serve_without_replicas(site):
     assert_whole(new, old, away)
 
 
+@pytest.mark.axes("restarts")
 @pytest.mark.parametrize("restarts", [False, True])
 def test_replicas_follow_in_a_cluster(new_server, restarts):
     primary, present, away = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1, "appendonly": "yes",

@@ -87,6 +87,7 @@ def test_all_encodings_arrive_by_stream_and_by_snapshot(node, peer):
     assert_converges(primary, early, follow(late, primary))
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", NEWER_PEERS)
 def test_the_command_forms_of_newer_primaries(node, peer):
     primary = node(peer)
@@ -305,6 +306,7 @@ def test_a_diskless_load_starts_before_the_transfer_ends_and_needs_no_file(node,
     assert replica("DBSIZE") == 70000
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [None, REDIS])
 def test_a_loading_replica_buffers_the_stream_up_to_its_limit(node, peer):
     primary, replica = node(peer, repl_diskless_sync="yes"), node(key_load_delay=2000, replica_full_sync_buffer_limit="10mb")
@@ -513,6 +515,7 @@ def count_until_read_only(server):
     return count
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [None, *PEERS])
 def test_failover_under_load_loses_nothing_and_needs_no_full_sync(node, peer, long):
     primary = node(peer)

@@ -179,6 +179,7 @@ def test_after_the_timeout_the_outcome_is_unknown_and_writes_are_refused(new_ser
     assert client("MGET", "a", "refused") == [b"1", None]
 
 
+@pytest.mark.axes("is_acknowledged")
 @pytest.mark.parametrize("is_acknowledged", [True, False])
 def test_each_command_of_a_held_pipeline_gets_one_reply(new_server, is_acknowledged):
     server, client, raw = start(new_server, shards=1)
@@ -243,6 +244,7 @@ def test_only_distinct_servers_count(new_server):
     assert writer.reply() == "OK"
 
 
+@pytest.mark.axes("line")
 @SHARD_COUNTS
 @pytest.mark.parametrize("line", ["REPLICAOF 127.0.0.1 1", "SHUTDOWN NOW"])
 def test_held_replies_never_end_as_success_without_an_acknowledgement(new_server, shards, line):

@@ -41,6 +41,7 @@ def link_error(replica):
     return why
 
 
+@pytest.mark.axes("setting", "asked", "load")
 @pytest.mark.parametrize("setting, asked, load", [("lz4", {"capa lz4"}, "disabled"), ("zstd", {"capa lz4", "capa zstd"}, "swapdb"),
                                                   ("3", {"compression 3"}, "disabled")])
 def test_a_compressed_link(node, fake, setting, asked, load):
@@ -115,6 +116,7 @@ REFUSED_FILES = {
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.axes("load")
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 def test_a_refused_full_sync_says_why_and_keeps_the_data(node, fake, load):
     replica = node(repl_compression="zstd", repl_diskless_load=load, rdb_version_check="strict", shards=1)

@@ -15,6 +15,7 @@ ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-d
 SWAP = ["LPUSH tmp", "RPUSH LPUSH", "tmp RPUSH"]
 
 
+@pytest.mark.axes("theirs")
 @pytest.mark.parametrize("shards, theirs", [(1, True), (4, False), (16, True)])
 def test_by_default_a_stock_replica_gets_a_full_sync_in_place_of_a_renamed_command(new_server, shards, theirs):
     names = renames("FLUSHDB wipe")
@@ -52,6 +53,7 @@ def test_the_name_in_the_stream(new_server, setting, names, line, sent):
         assert raw.writes(client) == ["SELECT 0", *sent.split("; ")]
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("shards, peer", zip([4, 1, 16], PEERS))
 def test_replicas_with_the_same_lines_follow_when_every_write_is_renamed(new_server, shards, peer, seed, tiered):
     server = new_server(shards=shards, args=ARGS)
@@ -88,6 +90,7 @@ def wait_for_refusal(replica, remedy):
     wait_until(lambda: remedy in replica("INFO", "replication").decode())
 
 
+@pytest.mark.axes("lines")
 @pytest.mark.parametrize("lines", [SWAP, ["KEYS", "RPUSH KEYS"], ["RPUSH", "KEYS RPUSH"]], ids=["two writes", "to a write", "from a write"])
 def test_a_server_with_exchanged_names_is_neither_primary_nor_replica(new_server, lines):
     exchanged, plain = new_server(args=ARGS | renames(*lines)), new_server(args=ARGS)
@@ -140,6 +143,7 @@ def test_a_flush_under_a_secret_name_reaches_a_chained_replica_without_that_name
     wait_until(lambda: chained.do("KEYS *") == [b"b"])
 
 
+@pytest.mark.axes("lines", "is_kept")
 @pytest.mark.parametrize("lines, is_kept", [(NEW, True), (CROSSED, False)])
 def test_a_restart_with_other_new_names_drops_the_backlog(new_server, lines, is_kept):
     args = ARGS | {"repl-command-names": "renamed", "appendonly": "yes"}
@@ -185,6 +189,7 @@ def test_a_chained_stock_replica_is_dropped_before_a_renamed_command(new_server)
     assert "set repl-command-names" in RawReplica(middle).reply
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [REDIS, *NEWER_PEERS[:1]])
 def test_the_aof_of_redis_loads_with_the_same_lines(new_server, peer, tmp_path):
     args = renames("SADD add", "PEXPIREAT", *SWAP) | {"appendonly": "yes"}

@@ -85,6 +85,7 @@ def test_the_file_is_verified_before_the_old_data_is_freed(node, fake, rdb, reas
     assert (replica.do("GET a"), files(replica), restart(replica).do("KEYS *")) == (b"old", ["dump.rdb"], [b"a"])
 
 
+@pytest.mark.axes("mode", "persistence")
 @pytest.mark.parametrize("mode, persistence", [("disabled", {"save": "1 0"}), ("flushdb", {"appendonly": "yes"})])
 def test_a_load_that_fails_after_the_flush_leaves_the_old_files(node, fake, mode, persistence):
     replica = node(repl_diskless_load=mode, **persistence, **SMALL_IS_LARGE)
@@ -111,6 +112,7 @@ def test_no_command_saves_an_emptied_replica_over_its_old_files(node, fake):
     assert replica.server.start().client().do("KEYS *") == [b"a"]
 
 
+@pytest.mark.axes("remedy")
 @pytest.mark.parametrize("remedy", ["sync", "promotion"])
 def test_persistence_continues_after_a_load_has_failed(node, fake, remedy):
     replica = node(appendonly="yes", **SMALL_IS_LARGE)
@@ -152,7 +154,7 @@ def test_a_manual_cluster_failover_does_not_promote_an_emptied_replica(new_serve
 
 # ---- the snapshot ----
 
-@pytest.mark.axes("shard_count")
+@pytest.mark.axes("shard_count", "peer")
 @pytest.mark.parametrize("peer, shard_count", [*[(None, count) for count in SHARD_COUNTS], *[(peer, 4) for peer in PEERS]])
 def test_the_received_snapshot_is_kept_with_its_position(node, peer, shard_count):
     """As in Redis 8.8, a replica that crashes after a full sync has its data, and continues with a partial resync."""
@@ -201,6 +203,7 @@ def test_rdb_del_sync_files_applies_only_without_persistence(node, program, save
     assert files(replica) == expected
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{}, SMALL_IS_LARGE])
 def test_an_older_save_does_not_replace_the_received_snapshot(node, fake, args):
     replica = node(rdb_key_save_delay=100000000, **args)
@@ -212,6 +215,7 @@ def test_an_older_save_does_not_replace_the_received_snapshot(node, fake, args):
     assert (info(replica, "rdb_last_bgsave_status"), files(replica), restart(replica)("DBSIZE")) == ("ok", ["dump.rdb"], 200)
 
 
+@pytest.mark.axes("point")
 @pytest.mark.parametrize("point", ["snapshot_write", "snapshot_fsync"])
 def test_a_full_disk_keeps_the_old_data_and_the_sync_is_repeated(node, fake, point):
     replica = node(failpoint_program(), **SMALL_IS_LARGE)
@@ -237,6 +241,7 @@ def test_a_snapshot_that_cannot_be_kept_does_not_fail_the_sync(node, fake):
     wait_until(lambda: "dump.rdb: Is a directory" in replica.server.log())
 
 
+@pytest.mark.axes("persistence")
 @pytest.mark.parametrize("persistence", [{"save": "1 0"}, {"appendonly": "yes"}])
 def test_a_crash_during_a_full_sync_restores_the_old_or_the_new_data(node, persistence, seed, long):
     rng, primary = random.Random(seed), node(shards=2)
@@ -257,7 +262,7 @@ def test_a_crash_during_a_full_sync_restores_the_old_or_the_new_data(node, persi
 
 # ---- what clients see ----
 
-@pytest.mark.axes("shard_count")
+@pytest.mark.axes("shard_count", "mode")
 @pytest.mark.parametrize("shard_count, mode", [(1, "disabled"), (4, "disabled"), (16, "disabled"), (4, "flushdb"), (4, "swapdb")])
 def test_a_small_full_sync_causes_no_loading_reply(node, fake, shard_count, mode):
     """Redis 8.8 answers no client while it loads less than loading-process-events-interval-bytes."""

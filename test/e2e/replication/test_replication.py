@@ -66,6 +66,7 @@ def test_random_writes_with_broken_links_give_equal_data(new_server, setup, peer
     assert (info(client, "sync_partial_ok"), info(client, "sync_full")) == (str(rounds), str(2 + rounds))
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", PEERS)
 def test_all_encodings_and_functions_arrive_by_stream_and_by_snapshot(primary, new_server, peer):
     primary.client().do("CONFIG SET repl-redis8-version 8.8")
@@ -85,6 +86,7 @@ def test_all_encodings_and_functions_arrive_by_stream_and_by_snapshot(primary, n
     assert not list(primary.data_dir.glob("*.rdb"))
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", NEWER_PEERS)
 def test_newer_commands_reach_newer_replicas(primary, new_server, peer):
     primary.client().do("CONFIG SET repl-redis8-version 8.8")
@@ -373,6 +375,7 @@ def test_min_replicas_refuses_writes(primary):
     assert client("SET", "a", 1).startswith("NOREPLICAS")
 
 
+@pytest.mark.axes("ending")
 @pytest.mark.parametrize("ending", ["ack", "now", "abort", "timeout"])
 def test_shutdown_pauses_writes_and_waits_for_replicas(primary, ending):
     client, writer, admin, raw = primary.client(), primary.client(), primary.client(), RawReplica(primary)

@@ -45,6 +45,7 @@ def count_acknowledged(writers, keys):
     return counts
 
 
+@pytest.mark.axes("tls")
 @pytest.mark.parametrize("shards, tls", [(1, False), (4, False), (4, True)])
 def test_a_promoted_redis_replica_has_the_last_acknowledged_write(new_server, shards, tls):
     links = {"tls-replication": "yes"} if tls else {}
@@ -61,6 +62,7 @@ def test_a_promoted_redis_replica_has_the_last_acknowledged_write(new_server, sh
     assert survivor.pipeline("REPLICAOF NO ONE", "GET count") == ["OK", b"50"]
 
 
+@pytest.mark.axes("write", "read")
 @pytest.mark.parametrize("write, read", [
     ("RPUSH {key} job", "LLEN {key}"), ("RPUSH {key} job", "BLPOP {key} 0"), ("MSET {key} 1 {other} 1", "MGET {other} missing"),
     ("EVAL \"redis.call('set', KEYS[1], 1)\" 1 {key}", "EVAL_RO \"return redis.call('get', KEYS[1])\" 1 {key}")])
@@ -86,6 +88,7 @@ def test_only_the_replies_that_show_a_write_wait_until_it_is_sent(new_server, wr
     assert not isinstance(writer.reply(), Error) and reader.reply()
 
 
+@pytest.mark.axes("where", "how")
 @pytest.mark.parametrize("shards, where", [(1, "first"), (4, "first"), (4, "replica"), (16, "replica"), (16, "last")])
 @pytest.mark.parametrize("how", ["script", "busy script", "command"])
 def test_a_stuck_shard_loses_no_acknowledged_write(new_server, shards, where, how):

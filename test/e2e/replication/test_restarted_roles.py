@@ -29,6 +29,7 @@ def swap_roles(site):
     return old, new
 
 
+@pytest.mark.axes("persistence")
 @pytest.mark.parametrize("persistence", ["appendonly yes", "save 3600 1"])
 def test_a_primary_that_keeps_its_data_hands_over_only_on_request(site, persistence):
     """In Redis 8.8.0 it never does, so a group whose machines stop one by one has all its writes on the first."""
@@ -43,6 +44,7 @@ def test_a_primary_that_keeps_its_data_hands_over_only_on_request(site, persiste
     assert old.wait_for_exit() == 0 and named_port(sentinel) == new.port
 
 
+@pytest.mark.axes("file")
 @pytest.mark.parametrize("file", ["read-only", "absent"])
 def test_a_rolling_restart_loses_nothing_if_the_configuration_cannot_be_rewritten(site, file):
     """Nor does Redis 8.8.0, where a restart causes no failover. Here the first two nodes each hand over."""
@@ -62,6 +64,7 @@ def test_a_rolling_restart_loses_nothing_if_the_configuration_cannot_be_rewritte
             assert ask(primary, "INCR", "a") == value
 
 
+@pytest.mark.axes("value", "port")
 @pytest.mark.parametrize("value, port", [("127.0.0.1 1", "1"), ("no one", None)])
 def test_a_node_keeps_its_role_until_the_operator_edits_replicaof(site, value, port):
     """Redis 8.8.0 keeps it by rewriting the file, so an edit wins there too."""
@@ -82,6 +85,7 @@ def replace_by_copy(path):
     os.replace(shutil.copy(path, f"{path}.copy"), path)
 
 
+@pytest.mark.axes("change")
 @pytest.mark.parametrize("change", [damage, replace_by_copy])
 def test_a_damaged_or_copied_state_file_gives_no_role(site, change):
     """As in Redis 8.8.0, a server that starts from a copy of a replica's directory does not connect to that replica's primary."""
@@ -110,6 +114,7 @@ def test_a_new_sentinel_retraces_several_failovers_of_running_nodes(site):
     assert sentinel.master()["config-epoch"] == "2"
 
 
+@pytest.mark.axes("has_restarted")
 @pytest.mark.parametrize("has_restarted", [False, True])
 def test_a_real_failover_outranks_a_retraced_one_with_its_epoch(site, has_restarted):
     """A new sentinel of Redis 8.8.0 has epoch 0, so it always learns of the failover. One that restarts forgets that it has led."""
@@ -199,6 +204,7 @@ def test_a_former_primary_that_has_lost_its_state_file_is_made_a_replica_at_once
     wait_for_replicas(new, old.start())
 
 
+@pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_a_cache_primary_that_crashes_is_replaced_and_empties_no_replica(site, appendonly):
     """It is back long before down-after-milliseconds. Redis 8.8.0 then empties all nodes."""
@@ -209,6 +215,7 @@ def test_a_cache_primary_that_crashes_is_replaced_and_empties_no_replica(site, a
     wait_until(lambda: all(ask(node, "GET", "a") == b"1" for node in nodes) and state(old)["role"] == "slave")
 
 
+@pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_a_primary_that_had_no_keys_keeps_the_writes_after_its_crash(site, appendonly):
     """So does Redis 8.8.0."""
@@ -219,6 +226,7 @@ def test_a_primary_that_had_no_keys_keeps_the_writes_after_its_crash(site, appen
     wait_until(lambda: ask(replica, "GET", "b") == b"1")
 
 
+@pytest.mark.axes("lines")
 @pytest.mark.parametrize("lines", [[], ["warm-restart yes", "shutdown-on-sigterm failover"]], ids=["cold", "warm"])
 def test_a_cache_primary_that_returns_with_the_snapshot_of_its_last_sync_is_replaced(site, lines):
     """Redis 8.8.0 takes all nodes back to that snapshot."""
@@ -267,6 +275,7 @@ def announced_offset(observer, node):
     return next(entry[b"replication-offset"] for entry in entries if entry[b"id"] == node.id.encode())
 
 
+@pytest.mark.axes("address")
 @pytest.mark.parametrize("address", ["same", "new"])
 def test_a_cache_primary_that_crashes_in_a_cluster_is_replaced(new_server, monkeypatch, address):
     """It is back long before cluster-node-timeout. Redis 8.8.0 then empties the replica."""

@@ -18,6 +18,7 @@ def exchange_roles(site, files):
     return old, new, other, sentinel
 
 
+@pytest.mark.axes("files")
 @pytest.mark.parametrize("files", ["appendonly yes", "save 3600 1"])
 def test_a_demoted_primary_restarts_as_a_replica_without_config_rewrite(site, files):
     """Redis would serve as a second primary. Here it could neither serve nor take part in the next failover."""

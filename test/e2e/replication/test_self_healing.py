@@ -33,6 +33,7 @@ def start_all(site):
         assert node.start()("SENTINEL", "DEBUG", *FAST) == "OK"
 
 
+@pytest.mark.axes("lines", "crashed")
 @pytest.mark.parametrize("lines, crashed", [(ALWAYS, 1), (EVERYSEC, 2)], ids=["always", "everysec"])
 def test_crashed_processes_vouch_while_a_member_stays_away(site, lines, crashed):
     *nodes, away, _ = deploy(site, lines, lines, lines)
@@ -181,6 +182,7 @@ def set_acks(value, *nodes):
     assert all(node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK" for node in nodes)
 
 
+@pytest.mark.axes("is_primary_first")
 @pytest.mark.parametrize("is_primary_first", [True, False])
 def test_a_connected_replica_joins_a_full_group_when_it_gets_the_setting(site, is_primary_first):
     """The guide lets a replica with the setting join a group of any size, and CONFIG SET may reach the nodes in any order."""
@@ -278,6 +280,7 @@ def test_protection_begins_without_waiting_for_a_sentinel_and_the_logs_say_so(si
         wait_until(lambda: all(node.log_since_start().count(line) == 1 for node in nodes))
 
 
+@pytest.mark.axes("lines", "kept")
 @pytest.mark.parametrize("lines, kept", [([], 0), pytest.param(["save 3600 1"], 1, marks=pytest.mark.slow)], ids=["cache", "replica-has-data"])
 def test_two_of_three_nodes_serve_after_a_restart_with_the_setting_off(site, lines, kept):
     """Redis 8.8.0 serves too, but empties the replica."""
@@ -290,6 +293,7 @@ def test_two_of_three_nodes_serve_after_a_restart_with_the_setting_off(site, lin
     assert increment(primary) == kept + 1
 
 
+@pytest.mark.axes("value")
 @pytest.mark.parametrize("value", [0, 1])
 def test_two_replicas_go_on_without_a_proof_only_with_the_setting_off(site, value):
     *nodes, sentinel = old, best, empty, _ = deploy(site, [], ["save 3600 1"], ["replica-priority 1"])
@@ -305,6 +309,7 @@ def test_two_replicas_go_on_without_a_proof_only_with_the_setting_off(site, valu
         wait_until(lambda: "-failover-abort-no-proof" in sentinel.log_since_start())
 
 
+@pytest.mark.axes("stale_stops", "current_stops")
 @pytest.mark.parametrize("stale_stops, current_stops", [("terminate", "kill"), ("kill", "terminate"), ("kill", "kill")])
 def test_the_restarted_replica_with_the_latest_aof_is_promoted_without_the_setting(site, stale_stops, current_stops):
     """In Redis 8.8.0 neither has an offset, so the run ID decides."""
@@ -365,6 +370,7 @@ def test_a_primary_that_dies_before_it_has_founded_its_group_is_replaced(site):
     assert increment(await_failover(site, replicas)) == 1
 
 
+@pytest.mark.axes("restarts_with", "loses_state")
 @pytest.mark.parametrize("restarts_with, loses_state", [(1, False), (0, False), (0, True)])
 def test_a_crash_does_not_empty_a_cache_whose_setting_is_turned_off(site, restarts_with, loses_state):
     old, *replicas, _ = deploy(site, [], [], [])
@@ -435,6 +441,7 @@ def test_a_node_that_has_missed_the_return_of_the_setting_does_not_dissolve_the_
     assert state(away)["role"] == "slave"
 
 
+@pytest.mark.axes("had_group", "restarts_with")
 @pytest.mark.parametrize("had_group, restarts_with", [(False, 0), (False, 1), (True, 0), (True, 1)])
 def test_members_replace_a_node_that_was_promoted_after_it_had_missed_the_setting(site, had_group, restarts_with):
     """Redis 8.8.0 follows that node, and loses the writes that it has missed."""
@@ -503,6 +510,7 @@ def cluster_with_dissolved_group(new_server):
     return old, new, away, *voters
 
 
+@pytest.mark.axes("is_replaced")
 @pytest.mark.parametrize("is_replaced", [True, pytest.param(False, marks=pytest.mark.slow)])
 def test_a_primary_that_returns_before_the_rest_of_its_cluster_waits_with_its_membership(new_server, monkeypatch, is_replaced):
     """As in Redis 8.8.0, it takes the cluster to be up until the node timeout. Its members would overrule a successor."""

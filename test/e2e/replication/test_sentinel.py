@@ -88,6 +88,7 @@ def test_failover_reconfigures_the_replicas_and_the_old_primary(site):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("leader", "voter")
 @pytest.mark.parametrize("leader, voter", [(None, PEER), (PEER, None)], ids=["basalt-leads", "stock-leads"])
 def test_mixed_quorum(site, leader, voter):
     """The voter's quorum is unreachable, so it never stands; the leader needs both its opinion and its vote."""
@@ -369,6 +370,7 @@ def test_scripts_receive_events_and_address_changes(site, tmp_path):
     assert "denied" in sentinel("SENTINEL", "SET", "m", "notification-script", path)
 
 
+@pytest.mark.axes("body")
 @pytest.mark.parametrize("body", ["exit 1", "sleep 60"])
 def test_a_script_that_fails_or_hangs_is_retried(site, tmp_path, body):
     path = script(tmp_path / "flaky", f"test -e marker && exit 2; touch marker; {body}")

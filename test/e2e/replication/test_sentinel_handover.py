@@ -31,6 +31,7 @@ def count_up(client, key):
     return last
 
 
+@pytest.mark.axes("common")
 @pytest.mark.parametrize("common", [[], SYNC], ids=["asynchronous", "synchronous"])
 def test_sigterm_hands_over_without_a_loss_and_the_old_primary_rejoins(site, common):
     """Only the first sentinel can lead, because the quorum of the others is out of reach. It needs a vote of theirs."""
@@ -133,6 +134,7 @@ def test_the_handover_waits_for_the_only_replica_and_can_be_aborted_meanwhile(si
     assert named_port(site.sentinels[0]) == new.port and ask(new, "GET", "a") == b"2"
 
 
+@pytest.mark.axes("obstacle", "reason")
 @pytest.mark.parametrize("obstacle, reason", [("priority", "no eligible replica has"), ("majority", "too few sentinels"),
                                               ("proof", "no eligible replica can prove")])
 def test_a_sentinel_that_cannot_fail_over_declines_and_is_ready_again_later(site, obstacle, reason):
@@ -152,6 +154,7 @@ def test_a_sentinel_that_cannot_fail_over_declines_and_is_ready_again_later(site
     wait_until(lambda: old("PUBSUB", "NUMSUB", CHANNEL)[1] == 1)
 
 
+@pytest.mark.axes("end")
 @pytest.mark.parametrize("end", ["now", "timeout", "sentinel-stops"])
 def test_the_wait_for_a_silent_sentinel_can_be_ended_but_not_aborted(site, end):
     old, _ = deploy(site, [], [])
@@ -180,6 +183,7 @@ def test_stock_sentinels_and_pattern_subscribers_are_not_asked(site):
     assert old.wait_for_exit() == 0 and "Asking the sentinels" not in old.log_since_start()
 
 
+@pytest.mark.axes("sentinels")
 @pytest.mark.parametrize("sentinels", [[], [{"quorum": 9}]], ids=["alone", "beside-a-sentinel-that-declines"])
 def test_other_subscribers_do_not_delay_the_stop(site, sentinels):
     old, _ = deploy(site, ["user tenant on >t allchannels allkeys +@all -@admin"], [], sentinels=sentinels)
@@ -229,6 +233,7 @@ def test_a_split_vote_is_repeated_at_once(site):
     assert named_port(site.sentinels[0]) == new.port and site.sentinels[0].master()["config-epoch"] == "2"
 
 
+@pytest.mark.axes("fault")
 @pytest.mark.parametrize("fault", ["killed", "frozen"])
 def test_a_split_vote_does_not_wait_for_an_unreachable_sentinel(site, fault):
     """A sentinel ignores a request to vote for itself, so the rival has to be a real candidate. It has given up by the time of the stop."""
@@ -311,6 +316,7 @@ def increment_on_named_primary(site, key):
     return None if isinstance(reply, Error) else reply
 
 
+@pytest.mark.axes("common")
 @pytest.mark.parametrize("common", [[], SYNC], ids=["asynchronous", "synchronous"])
 def test_all_processes_can_be_stopped_at_once(site, common):
     """The handover may get to any of its steps. No process waits for one that has gone, and the group works after its restart."""

@@ -109,7 +109,7 @@ def test_a_write_that_travels_with_an_incomplete_cross_shard_write_is_not_acknow
     assert_none_lost(replica, [KEYS[2]], [count])
 
 
-@pytest.mark.axes("layout")
+@pytest.mark.axes("layout", "clients")
 @pytest.mark.parametrize("layout", LAYOUTS)
 @pytest.mark.parametrize("clients", [1, 8])
 def test_a_kill_right_after_a_reply_loses_nothing(node, layout, clients, long, seed):
@@ -232,6 +232,7 @@ def test_a_server_that_reports_its_promotion_shows_the_unapplied_writes(proxied,
     assert replies[3][0] == b"master" and replies[-1] in ([b"1"] * 4, [[b"1"] * 4])
 
 
+@pytest.mark.axes("is_complete")
 @pytest.mark.parametrize("is_complete", [False, True])
 def test_the_unapplied_writes_last_as_long_as_the_old_data(proxied, node, is_complete):
     primary, proxy, replica = proxied
@@ -264,7 +265,7 @@ def test_a_partial_resync_takes_from_the_unapplied_writes_only_what_it_brings(pr
     assert counts_of(replica, KEYS) == counts
 
 
-@pytest.mark.axes("persistence")
+@pytest.mark.axes("persistence", "role", "is_link_up")
 @pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"save": "900 1"}], ids=["aof", "rdb"])
 @pytest.mark.parametrize("role", ["primary", "replica"])
 @pytest.mark.parametrize("is_link_up", [False, True])
@@ -293,6 +294,7 @@ def test_the_unapplied_writes_survive_a_clean_restart(proxied, node, persistence
     assert counts_of(connect(replica.server.start(args={"replicaof": ["no", "one"]})), KEYS) == [1] * 4
 
 
+@pytest.mark.axes("options", "timeout")
 @pytest.mark.parametrize("options, timeout", [(["NOW"], 10), ([], 0)], ids=["now", "no timeout"])
 def test_a_shutdown_that_waits_for_no_replica_saves_the_unapplied_writes(proxied, node, options, timeout):
     """A Redis 8.8 replica would have applied these writes when they arrived."""
@@ -499,6 +501,7 @@ def test_without_streams_the_link_carries_the_writes(proxied, node, cause, seed)
 
 # ---- resuming ----
 
+@pytest.mark.axes("name")
 @pytest.mark.parametrize("name", [LINK, 0, 3])
 def test_a_broken_connection_leads_to_a_partial_resync(proxied, name, seed):
     primary, proxy, replica = proxied
@@ -600,7 +603,7 @@ def test_a_tool_gets_the_standard_stream_beside_a_replica_with_streams(node):
             assert [line for line in tool.writes(primary) if line != "SELECT 0"] == [f"SET {key} 1" for key in KEYS]
 
 
-@pytest.mark.axes("persistence")
+@pytest.mark.axes("persistence", "side")
 @pytest.mark.parametrize("side", [0, 1])
 @pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"save": "3600 1"}], ids=["aof", "rdb"])
 def test_a_clean_restart_with_another_shard_count_resumes(node, side, persistence, seed):

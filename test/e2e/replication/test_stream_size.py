@@ -76,6 +76,7 @@ def test_the_table_has_the_sizes_of_redis(new_server):
     assert all(abs(size) <= 20 for size in extra.values()), extra  # it keeps RPOPLPUSH, and sends UNLINK for DEL
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("shards, peer", [*zip([4, 1, 16], PEERS), (4, None)])
 def test_replicas_get_the_command_and_compute_the_same_result(new_server, shards, peer):
     """Only a replica that may lack an option gets the result. With shard streams, the offset allows for a MULTI and a SELECT."""
@@ -93,6 +94,7 @@ def test_replicas_get_the_command_and_compute_the_same_result(new_server, shards
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.axes("tag")
 @pytest.mark.parametrize("shards, tag", [(1, ""), (4, "{a}"), (16, "{a}")])
 def test_the_aof_gets_the_command_if_its_keys_share_a_shard(new_server, shards, tag):
     server = new_server(shards=shards, args=ARGS | {"appendonly": "yes"})
@@ -177,6 +179,7 @@ def test_a_write_that_was_not_propagated_affects_only_the_keys_of_its_slot(new_s
     assert growth(client, ("RENAME", "local", "b")) > LARGE
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [None, *NEWER_PEERS])
 def test_hpersist_sends_no_value_and_works_on_a_replica_that_is_late(new_server, peer):
     server = new_server(args=ARGS)
@@ -194,6 +197,7 @@ def test_hpersist_sends_no_value_and_works_on_a_replica_that_is_late(new_server,
     assert replica.do("HTTL h FIELDS 1 f") == [-1]
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", PEERS[:2])
 def test_in_a_cluster_sort_with_by_or_get_needs_a_newer_replica(new_server, peer):
     """A Redis 7.0.15 replica refuses both, even `GET #`."""

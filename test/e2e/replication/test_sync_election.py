@@ -158,6 +158,7 @@ def test_force_replaces_a_failover_that_is_waiting_for_a_proof(site):
     site.wait_for_primary(left)
 
 
+@pytest.mark.axes("settings")
 @pytest.mark.parametrize("settings", [(), (0, 1)], ids=["untouched", "switched-off-and-on"])
 def test_a_replica_that_was_detached_returns_without_harming_its_primary(site, settings):
     primary, other, detached, sentinel = deploy(site, [], [], [])
@@ -185,6 +186,7 @@ def test_a_detached_replica_vouches_for_the_replica_with_the_writes(site):
     assert increment(current) == 2
 
 
+@pytest.mark.axes("restarts")
 @pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_write_after_a_forced_promotion_survives_the_next_failover(site, restarts):
     """The old primary has the greater offset and the better priority. If the forced one restarts before any replica follows it,
@@ -234,6 +236,7 @@ def test_the_user_of_a_replica_cannot_give_the_orders_of_a_sentinel(site):
             assert "needs the permission to run REPLICAOF" in client("REPLCONF", *order)
 
 
+@pytest.mark.axes("permissions")
 @pytest.mark.parametrize("permissions", ["+replconf", "+psync +replconf +ping"])
 def test_a_forged_record_changes_nothing(site, permissions):
     primary, member, _, sentinel = deploy(site, [f"user copy on >c {permissions}"], [], [])
@@ -282,6 +285,7 @@ def test_a_replica_with_a_damaged_promise_does_not_use_up_the_terms(site, new_se
     assert term_of(new) >> 32 == 1
 
 
+@pytest.mark.axes("order")
 @pytest.mark.parametrize("order", [(1, 2, 0), (0, 1, 2)], ids=["replicas-first", "primary-first"])
 def test_the_setting_can_be_turned_on_in_any_order(site, order):
     nodes = [site.add_data("shards 2", program=None) for _ in range(3)]
@@ -349,6 +353,7 @@ def test_a_stock_replica_neither_counts_nor_prevents_a_failover(site):
     assert ask(new, "INCR", "a").code in ("NOREPLICAS", "UNCONFIRMED")
 
 
+@pytest.mark.axes("keeps_files")
 @pytest.mark.parametrize("keeps_files", [True, False], ids=["own-directory", "new-directory"])
 def test_a_primary_that_restarts_empty_is_replaced_and_empties_no_replica(site, keeps_files):
     old, new, _, sentinel = deploy(site, [], [], ["replica-priority 200"])
@@ -597,6 +602,7 @@ def restore_aof(primary):
     return lambda: [file.write_bytes(content) for file, content in contents.items()]
 
 
+@pytest.mark.axes("prepare", "lines")
 @pytest.mark.parametrize("prepare, lines", [(restore_snapshot, ["save 3600 1"]), (restore_empty_directory, ["save 3600 1"]),
                                             (restore_aof, ["appendonly yes", "appendfsync always"])],
                          ids=["snapshot", "without-state-file", "point-in-time"])

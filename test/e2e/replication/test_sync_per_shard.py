@@ -109,6 +109,7 @@ def test_the_streams_share_the_snapshot_and_the_replica_keeps_it(node, shards, r
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
+@pytest.mark.axes("mode", "replica_shards")
 @pytest.mark.parametrize("mode, shards, replica_shards", [("swapdb", 4, 16), ("flushdb", 4, 1), ("on-empty-db", 16, 4)])
 def test_the_streams_share_the_snapshot_of_a_replica_without_a_file(node, mode, shards, replica_shards):
     primary, replica = new_primary(node, shards), node(shards=replica_shards, repl_diskless_load=mode)
@@ -122,7 +123,7 @@ def test_the_streams_share_the_snapshot_of_a_replica_without_a_file(node, mode, 
     assert replica("FCALL", "f", 0) != 0 and files(replica) == []
 
 
-@pytest.mark.axes("mode")
+@pytest.mark.axes("mode", "keys")
 @pytest.mark.parametrize("mode", ["disabled", "flushdb"])
 @pytest.mark.parametrize("keys", [0, 3, 500])
 def test_a_small_snapshot_on_one_stream_is_loaded_beside_the_old_data(node, mode, keys):
@@ -134,6 +135,7 @@ def test_a_small_snapshot_on_one_stream_is_loaded_beside_the_old_data(node, mode
     assert per_shard_syncs(primary) == 1
 
 
+@pytest.mark.axes("streamed", "mode")
 @pytest.mark.parametrize("shards, streamed, mode", [(1, "yes", "disabled"), (4, "yes", "disabled"), (16, "yes", "disabled"),
                                                     (4, "no", "disabled"), (1, "yes", "swapdb"), (16, "yes", "swapdb")])
 def test_writes_beyond_the_replicas_buffer_do_not_hold_up_the_snapshot(node, shards, streamed, mode):
@@ -146,6 +148,7 @@ def test_writes_beyond_the_replicas_buffer_do_not_hold_up_the_snapshot(node, sha
     assert info(primary, "sync_full") == "1"
 
 
+@pytest.mark.axes("first", "second", "counts")
 @pytest.mark.parametrize("first, second, counts", [({}, {}, (1, 1)), ({}, DECODES, (1, 1)), (DECODES, DECODES, (2, 2)),
                                                    ({}, {"repl_shard_streams": "no"}, (2, 1))])
 def test_replicas_share_a_snapshot_unless_both_decode_it_or_one_has_no_streams(node, first, second, counts):
@@ -218,6 +221,7 @@ def test_the_death_of_the_primary_leaves_the_old_data(node, mode):
 
 
 @pytest.mark.fails_with_many_shards("each shard stream has its own socket buffers, into which the test's data fits")
+@pytest.mark.axes("ending", "reason")
 @pytest.mark.parametrize("ending, reason", [(lambda process: process.kill(), "lost"), (suspend, "has not read its snapshot")], ids=["dies", "hangs"])
 def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot(node, ending, reason):
     primary = new_primary(node, shards=2, keys=60000, repl_diskless_sync_delay=3600, repl_diskless_sync_max_replicas=2)
@@ -245,6 +249,7 @@ def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(nod
     assert (primary.server.log().count("Starting a snapshot"), per_shard_syncs(primary)) == (2, 1)
 
 
+@pytest.mark.axes("ending", "mode")
 @pytest.mark.parametrize("ending, mode", [("primary", "disabled"), ("replica", "disabled"), ("promotion", "disabled"), ("primary", "swapdb"),
                                           ("replica", "swapdb")])
 def test_a_shutdown_or_promotion_ends_the_transfer(node, ending, mode):
@@ -276,7 +281,7 @@ def change_range(offset, size):
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
-@pytest.mark.axes("mode")
+@pytest.mark.axes("mode", "change", "reason")
 @pytest.mark.parametrize("change, reason", [
     (change_range(1, 0), "outside their range"), (change_range(0, -1), "outside their range"),
     (change_range(1 << 40, 0), "expected the range"), (change_range(0, 1), "no block within repl-timeout"),

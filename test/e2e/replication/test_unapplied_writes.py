@@ -36,6 +36,7 @@ def wait_until_received(replica, primary):
     wait_until(lambda: int(info(replica, "slave_read_repl_offset")) >= offset)
 
 
+@pytest.mark.axes("streams", "size")
 @pytest.mark.parametrize("streams, size", [("yes", 1), ("no", 1), ("no", 6 << 20)])
 def test_a_paused_replica_reconnects(node, streams, size):
     """As Redis 8.8.0 does. With the large value, the replica has stopped reading."""
@@ -62,6 +63,7 @@ def test_a_promotion_receives_what_waits_in_the_socket(node):
     assert replica.pipeline("REPLICAOF NO ONE", "CLIENT UNPAUSE", "GET last") == ["OK", "OK", b"1"]
 
 
+@pytest.mark.axes("event")
 @pytest.mark.parametrize("event", ["promotion", "lost link", "restart"])
 def test_a_replica_that_is_behind_on_the_standard_stream_keeps_what_it_has_received(node, event):
     """A Redis 8.8 replica would have applied the writes when they arrived."""
@@ -81,6 +83,7 @@ def test_a_replica_that_is_behind_on_the_standard_stream_keeps_what_it_has_recei
     assert counts_of(replica, KEYS) == [2] * 4
 
 
+@pytest.mark.axes("event")
 @pytest.mark.parametrize("event", ["promotion", "lost link", "resumed"])
 def test_the_unapplied_writes_of_a_stock_primary_keep_their_meaning_under_new_names(new_server, event):
     server = new_server(program=REDIS, args=renames(*NEW) | {"repl-diskless-sync-delay": 0})
@@ -137,6 +140,7 @@ def assert_has_all(survivor):
     assert counts_of(survivor, KEYS) == [2] * 4 and survivor("STRLEN", "large") == 20000
 
 
+@pytest.mark.axes("streams", "fsync")
 @pytest.mark.parametrize("streams, fsync, shards", [("yes", "everysec", 3), ("yes", "always", 2), ("no", "no", 1)])
 def test_a_crash_keeps_the_writes_that_have_just_arrived(proxied, node, streams, fsync, shards):
     replica = hold_unapplied(proxied, node, streams, appendfsync=fsync, hz=1)
@@ -147,6 +151,7 @@ def test_a_crash_keeps_the_writes_that_have_just_arrived(proxied, node, streams,
     assert_has_all(connect(survivor.server.start()))
 
 
+@pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_the_unapplied_writes_outlast_rewrites_and_further_crashes(proxied, node, streams):
     replica = hold_unapplied(proxied, node, streams)
@@ -174,6 +179,7 @@ def test_a_rewrite_does_not_repeat_the_last_round_of_an_idle_stream(node):
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
+@pytest.mark.axes("push")
 @pytest.mark.parametrize("push", [("RPUSH", OWN_KEYS[2], "once"), ("LMOVE", OWN_KEYS[1], OWN_KEYS[2], "LEFT", "LEFT")], ids=["local", "lent"])
 def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, push):
     """The base has the write, and the new segment's first input frame has it as unconfirmed. The next input frame comes with the tick."""
@@ -193,6 +199,7 @@ def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, p
     assert connect(replica.server.start(args=AS_PRIMARY))("LLEN", OWN_KEYS[2]) == 1
 
 
+@pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, streams):
     primary = proxied[0]
@@ -247,6 +254,7 @@ def test_an_aof_that_begins_while_commands_are_unconfirmed_knows_their_database(
     assert survivor.pipeline("GET a", "SELECT 1", "GET a", "SELECT 2", "GET a")[::2] == [None, b"2", b"1"]
 
 
+@pytest.mark.axes("streams", "lines", "is_kept")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 @pytest.mark.parametrize("lines, is_kept", [(NEW, True), (CROSSED, False)], ids=["same", "crossed"])
 def test_after_a_crash_new_names_are_read_only_with_the_same_lines(node, streams, lines, is_kept):
@@ -344,6 +352,7 @@ LOOKALIKE = b"\r\n#m ff 0 fe 9 9 0000000000000000\r\n#r 100 0 ff 000000000000000
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
+@pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_repair_does_not_bring_back_the_write_that_it_drops(node, streams):
     """The guide's way to undo a FLUSHALL. The input frame that has it comes before the line that is deleted."""
@@ -419,6 +428,7 @@ def write_mixed(primary, rng, count):
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
+@pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_crash_while_catching_up_keeps_each_write_once(node, seed, streams):
     """One shard of the replica is behind, and the others have applied what they could."""
@@ -435,6 +445,7 @@ def test_a_crash_while_catching_up_keeps_each_write_once(node, seed, streams):
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
+@pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_crash_during_a_promotion_keeps_each_write_once(node, seed, streams):
     primary = node()
@@ -456,6 +467,7 @@ def test_a_crash_during_a_promotion_keeps_each_write_once(node, seed, streams):
     assert connect(replica.server.start(args=AS_PRIMARY))("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.axes("streams", "fsync")
 @pytest.mark.parametrize("streams, fsync", [("yes", "everysec"), ("no", "always")])
 def test_a_crash_at_any_moment_of_catching_up_keeps_each_write_once(node, seed, streams, fsync):
     rng, primary = random.Random(seed), node()

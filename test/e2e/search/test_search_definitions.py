@@ -58,6 +58,7 @@ def join(new_server, nodes):
     return node
 
 
+@pytest.mark.slow
 @pytest.mark.smoke
 def test_any_node_replies_like_a_standalone_server(new_server, tiered):
     nodes, single, rng = create_cluster(new_server, 3, 1), new_server().client(), random.Random(1)
@@ -97,6 +98,7 @@ def test_concurrent_changes_have_one_order(new_server, tiered):
     assert set(own) == {"OK"} and list(map(len, names(nodes))) == [count + 6] * 3
 
 
+@pytest.mark.axes("files")
 @pytest.mark.parametrize("files", ["aof", "old snapshot", "none"])
 def test_a_node_that_was_down_catches_up(new_server, files):
     nodes = create_cluster(new_server, 3, args=AOF if files == "aof" else {"save": ""})
@@ -135,6 +137,7 @@ def test_a_snapshot_without_indexes_outweighs_an_older_one(new_server):
     wait_for_names(nodes)
 
 
+@pytest.mark.axes("order")
 @pytest.mark.parametrize("order", ["together", "in turn"])
 def test_restoring_the_backups_of_a_cluster_brings_a_dropped_index_back(new_server, order):
     """Together and in turn, as in "Restoring a group" of PERSISTENCE.md. A replica and a primary without slots keep running."""
@@ -277,6 +280,7 @@ def test_the_history_of_a_new_node_does_not_drop_the_indexes(new_server):
     assert names([old, new]) == [["idx", "later"]] * 2
 
 
+@pytest.mark.axes("last")
 @pytest.mark.parametrize("last", ["FLUSHALL", "PING"])
 def test_a_node_that_joins_with_slots_and_more_changes_gets_the_indexes_of_the_cluster(new_server, last):
     nodes = old, new = Node(new_server), Node(new_server)
@@ -291,6 +295,7 @@ def test_a_node_that_joins_with_slots_and_more_changes_gets_the_indexes_of_the_c
     wait_for_names(nodes)
 
 
+@pytest.mark.axes("command", "wanted")
 @pytest.mark.parametrize("command, wanted", [("FT.SEARCH idx *", [0]), ("FT.EXPLAIN idx *", b"<WILDCARD>\n"), ("FT._LIST", ["idx"])])
 def test_a_node_that_is_joining_denies_no_index(new_server, command, wanted):
     """Libraries would create it again. Without its cron, the old node does not send the definitions by itself."""
@@ -308,6 +313,7 @@ def test_a_node_that_is_joining_denies_no_index(new_server, command, wanted):
     assert new.client.do("FT.SEARCH other *").code == "SEARCH_INDEX_NOT_FOUND"
 
 
+@pytest.mark.axes("old_names")
 @pytest.mark.parametrize("old_names", [["other"], ["idx", "other"]], ids=["created", "created again"])
 def test_skipped_keys_outlast_a_drop_even_on_a_primary_that_returns_with_old_data(new_server, old_names):
     nodes, skipping = create_cluster(new_server, 3, args={"save": ""}), "FT.CREATE {} SKIPINITIALSCAN SCHEMA t TAG".format
@@ -356,6 +362,8 @@ def test_a_blocked_drop_delays_nobody_and_ends_with_its_client(new_server):
         assert waiting.reply().code == "TRYAGAIN" and a("DBSIZE") == 1
 
 
+@pytest.mark.fails_with_many_shards("each shard has its own connections to other nodes")
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{}, {"rename-command": ["FT.SEARCH", "FIND"]}], ids=["plain", "renamed"])
 def test_many_clients_ask_for_info_while_a_slot_arrives(new_server, args):
     """The node calls itself to count the documents, and that query is referred back to it."""

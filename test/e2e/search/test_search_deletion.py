@@ -39,6 +39,7 @@ def count_found(client, name="idx"):
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
 @pytest.mark.smoke
+@pytest.mark.axes("is_scanned")
 @pytest.mark.parametrize("is_scanned", [False, True])
 def test_others_are_served_and_the_index_goes_last(server, new_server, is_scanned):
     client, replica = server.client(), new_server(shards=2, args=ARGS).client()
@@ -81,6 +82,7 @@ def test_after_a_crash_the_index_covers_the_remaining_keys(server):
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.axes("change", "error")
 @pytest.mark.parametrize("change, error", [("REPLICAOF 127.0.0.1 1", "READONLY"), ("ACL SETUSER default resetkeys %R~*", "NOPERM")])
 def test_the_deletion_ends_when_it_is_no_longer_allowed(server, change, error):
     fill(server.client())
@@ -101,6 +103,7 @@ def test_an_alias_that_moves_does_not_redirect_the_deletion(server):
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.axes("expires")
 @pytest.mark.parametrize("expires", [False, True])
 def test_the_keys_that_swapdb_brings_in_are_kept(new_server, expires):
     server = new_server(shards=2, args=ARGS)
@@ -197,6 +200,7 @@ def interrupt(server, expires):
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.axes("peer", "expires")
 @pytest.mark.parametrize("peer", REDIS_8)
 @pytest.mark.parametrize("expires", [False, True])
 def test_a_redis_replica_gets_each_step(new_server, peer, expires):
@@ -214,6 +218,7 @@ def test_a_redis_replica_gets_each_step(new_server, peer, expires):
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
+@pytest.mark.axes("expires")
 @pytest.mark.parametrize("expires", [False, True])
 def test_after_a_failover_the_new_primary_can_finish_the_deletion(new_server, expires):
     server = new_server(shards=3, args=ARGS)

@@ -44,6 +44,7 @@ def crash_and_compare(server, client, **changes):
     return client
 
 
+@pytest.mark.slow
 @pytest.mark.smoke
 def test_the_aof_through_crashes_rewrites_and_shard_counts(new_server, tmp_path):
     server = new_server(shards=3, args=AOF)
@@ -83,6 +84,7 @@ def test_replaying_the_aof_does_not_index_skipped_keys(new_server, shards):
     assert set(map(bytes.decode, client("KEYS", "*"))) == {f"old:{n}" for n in range(50) if n != 1} | {"new:3"}
 
 
+@pytest.mark.axes("between")
 @pytest.mark.parametrize("between", ["PING", "FT.ALTER idx SKIPINITIALSCAN SCHEMA ADD x TAG"], ids=["swap", "alter and swap"])
 def test_a_deleted_key_does_not_end_the_skipping_of_its_name(new_server, between):
     """A replay reads no change before its end, so it must notice the deletion when it replaces the index."""
@@ -139,6 +141,7 @@ def test_info_never_counts_a_part_of_a_loaded_index(new_server):
     assert index_info(client)["num_docs"] == 5000
 
 
+@pytest.mark.axes("old", "new", "left")
 @pytest.mark.parametrize("old, new, left", [(b"$.v\0", b"$[v\0", ["h0"]), (b"\xd0\x18\x02\x01", b"\xd0\x63\x02\x01", [])], ids=["path", "version"])
 def test_a_definition_that_cannot_be_loaded_is_reported(new_server, old, new, left):
     server = new_server(shards=2, args={"rdbchecksum": "no"})
@@ -199,6 +202,7 @@ def assert_replicated(primary, *replicas):
         assert state(replica) == state(primary)
 
 
+@pytest.mark.axes("streams", "load")
 @pytest.mark.parametrize("streams, load", [("yes", "disabled"), ("yes", "swapdb"), ("no", "flushdb")])
 def test_a_chain_of_replicas_and_a_failover(new_server, streams, load):
     args = REPLICATION | {"repl-shard-streams": streams, "repl-diskless-load": load, "loading-process-events-interval-bytes": 1024}
@@ -274,6 +278,7 @@ FROM_REDIS = [
 ]
 
 
+@pytest.mark.axes("source")
 @pytest.mark.parametrize("source", ["primary", "aof"])
 def test_commands_of_redis(new_server, tmp_path, source):
     if source == "aof":
@@ -321,6 +326,7 @@ def test_an_index_that_a_redis_primary_has_imported_with_slots(new_server):
         client = server.start().client()
 
 
+@pytest.mark.axes("source")
 @pytest.mark.parametrize("source", ["aof", "rdb", "primary"])
 def test_a_server_is_not_ready_until_it_has_rebuilt_its_indexes(new_server, source):
     """Redis indexes while it loads. A rolling upgrade waits for readiness, and must not promote a node that cannot search."""

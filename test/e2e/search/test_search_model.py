@@ -229,6 +229,7 @@ def test_evicted_keys_leave_the_results(new_server, seed, long, shards):
         change(rng, [client], 200)
 
 
+@pytest.mark.axes("appendonly")
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
 def test_results_survive_restarts_with_other_numbers_of_shards(new_server, seed, long, appendonly):
     rng = random.Random(seed)

@@ -36,6 +36,7 @@ def check_and_drop(client):
 
 
 @pytest.mark.smoke
+@pytest.mark.axes("appendonly", "command", "field")
 @pytest.mark.parametrize("appendonly, command, field", [("no", "BGSAVE", "rdb_bgsave_in_progress"), ("yes", "BGREWRITEAOF", "aof_rewrite_in_progress")])
 def test_restarts_with_other_shard_counts(new_server, appendonly, command, field):
     server = new_server(shards=3, args={"appendonly": appendonly})
@@ -48,6 +49,7 @@ def test_restarts_with_other_shard_counts(new_server, appendonly, command, field
     check_and_drop(client)
 
 
+@pytest.mark.axes("changes")
 @pytest.mark.parametrize("changes", [
     [("DEL", *NEW), *(("HSET", key, "t", "b") for key in OLD)], ["FLUSHDB"],
     ["FT.DROPINDEX first DD", "FT.ALTER second SCHEMA ADD u TAG"], ["FT.DROPINDEX first", "FT.CREATE first SKIPINITIALSCAN SCHEMA t TAG"],
@@ -157,6 +159,7 @@ def test_an_index_is_not_created_while_keys_are_in_transit(new_server, start_unt
     assert source.client.do("FT.SEARCH i *") == [0] and first.code == "TRYAGAIN"
 
 
+@pytest.mark.axes("change")
 @pytest.mark.parametrize("change", ["FT.DROPINDEX first", "FT.ALTER first SCHEMA ADD n TAG"])
 def test_an_index_stays_while_keys_in_transit_have_its_mark(new_server, start_until, change):
     source, dest = nodes = create_cluster(new_server, 2)
@@ -199,6 +202,7 @@ def test_a_key_stays_if_its_mark_may_not_have_arrived(new_server):
 
 
 @pytest.mark.smoke
+@pytest.mark.axes("move")
 @pytest.mark.parametrize("move", [move_keys, move_atomically])
 def test_a_slot_move_a_failover_and_a_restart(new_server, move):
     source, dest, _, replica = nodes = create_cluster(new_server, 2, 2, args={"appendonly": "yes"})

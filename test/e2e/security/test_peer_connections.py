@@ -12,6 +12,7 @@ SOURCE = "127.0.0.9"
 TLS_HANDSHAKE = b"\x16"
 
 
+@pytest.mark.axes("directive", "command", "encrypted_by")
 @pytest.mark.parametrize("directive", ["tls-replication", "tls-cluster"])
 @pytest.mark.parametrize("command, encrypted_by", [("REPLICAOF localhost {0}", "tls-replication"), ("MIGRATE localhost {0} k 0 30000", "tls-cluster"),
                                                    ("CLUSTER MEET 127.0.0.1 {0} {0}", "tls-cluster")], ids=["replica", "migrate", "bus"])

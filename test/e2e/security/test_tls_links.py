@@ -58,6 +58,7 @@ def test_a_replica_checks_the_primary_and_presents_its_client_certificate(new_se
     assert b" user=alice " in primary.client()("CLIENT", "LIST", "TYPE", "replica")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("peer", [pytest.param(None, marks=pytest.mark.smoke), *PEERS], ids=program_id)
 def test_cluster_redirects_migrates_and_fails_over(new_server, peer):
     ours, theirs, their_replica, our_replica = create_cluster(new_server, [None, peer], [peer, None], tls=True, args=LINKS)
@@ -84,6 +85,7 @@ def test_cluster_redirects_migrates_and_fails_over(new_server, peer):
     wait_until(lambda: ours("GET", "bar") == f"MOVED 5061 127.0.0.1:{our_replica.port}" and their_replica.follows(ours))
 
 
+@pytest.mark.axes("peer")
 @pytest.mark.parametrize("peer", [None, *REDIS_8], ids=program_id)
 def test_atomic_slot_migration(new_server, peer):
     nodes = create_cluster(new_server, [None, peer], tls=True, args=LINKS)

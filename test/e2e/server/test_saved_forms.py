@@ -55,6 +55,7 @@ def test_every_form_gives_the_result_of_the_clean_files(new_node):
         assert results(form) == clean, name
 
 
+@pytest.mark.axes("name")
 @pytest.mark.parametrize("name", ["mark", "CR"])
 def test_a_sentinel_reads_and_saves_such_a_file(new_node, name):
     node = new_node("# group\nsentinel monitor m 127.0.0.1 1 2\nrequirepass s3cret\n", FORMS[name], ["--sentinel"])
