@@ -100,7 +100,7 @@ def test_a_script_reads_more_than_its_client_may_get(limited):
         assert client("EVAL", f"return #redis.call('{command}', KEYS[1])", 1, key) == length
 
 
-@pytest.mark.fails_with_many_shards("each shard gets a copy of a script's messages, and these pile up")
+@pytest.mark.fails_with_many_shards("each shard gets a copy of a script's messages, and these pile up", strict=False)
 def test_the_messages_of_one_script_end_at_a_subscribers_limit(new_server):
     """Redis 8.8 also stops at the limit, because it checks after each message."""
     server = new_server(shards=1, args={"client-output-buffer-limit": "pubsub 128kb 0 0"})

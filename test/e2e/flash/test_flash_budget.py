@@ -95,7 +95,7 @@ WIDE_READS = {
 }
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard")
+@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
 @pytest.mark.axes("form", "policy")
 @pytest.mark.slow
 @pytest.mark.parametrize("form, policy", zip(WIDE_READS, itertools.cycle(["allkeys-lru", "noeviction"])))

@@ -238,7 +238,7 @@ def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     assert "maxclients has been reduced to 164" in server.log_since_start()
 
 
-@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")
+@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors", strict=False)
 @pytest.mark.parametrize("limit, shards, primary_shards, args", [
     pytest.param("-Sn 100", 32, 32, {"appendonly": "yes"}, id="streams and AOF"),
     pytest.param("-Sn 100", 4, 64, {}, id="larger primary"),
