@@ -8,6 +8,7 @@
 #include "core/config/config.h"
 
 #include "core/base/mem.h"
+#include "core/config/config_db_limits.h"
 #include "core/config/config_id.h"
 #include "core/config/config_internal.h"
 #include "core/config/sections/aof.h"
@@ -192,9 +193,12 @@ const char *config_mode_name(const struct config *cfg, bool is_shard_port) {
 }
 
 bool config_restarts_warm(const struct config *cfg) {
-    if (config_snapshots(cfg)->warm_restart == WARM_RESTART_AUTO)
-        return config_flash(cfg)->flash_dir != NULL;
-    return config_snapshots(cfg)->warm_restart == WARM_RESTART_YES;
+    if (config_snapshots(cfg)->warm_restart != WARM_RESTART_AUTO)
+        return config_snapshots(cfg)->warm_restart == WARM_RESTART_YES;
+    if (config_flash(cfg)->flash_dir != NULL)
+        return true;
+    /* An AOF records no reads, so its replay would not tell allkeys-auto which keys are hot. */
+    return config_aof(cfg)->appendonly && (config_memory_policies(cfg) & 1U << MAXMEMORY_ALLKEYS_AUTO);
 }
 
 bool config_keeps_data(const struct config *cfg) {

@@ -3,12 +3,14 @@
 The replies and status fields are those that Redis 8.8 uses for a failed write.
 """
 
+from contextlib import closing
+
 import pytest
 
-from support import flash
 from support.no_reply import has_no_reply, send_and_confirm
 from support.cluster import Node
 from support.failpoints import failpoint_program, hits, persistence_info
+from support.replication import RawReplica
 from support.resp import Error
 from support.wait import wait_until
 
@@ -20,8 +22,6 @@ CASES = {
     "snapshot_write": ("BGSAVE", *RDB),
     "snapshot_rename": ("BGSAVE", *RDB),
 }
-REWRITE_AT_SHUTDOWN = {"appendonly": "yes", "maxmemory": "32mb", "maxmemory-policy": "allkeys-auto", "shutdown-timeout": 600,
-                       "enable-debug-command": "yes"} | flash.REWRITES_AT_SHUTDOWN
 
 
 def start_hanging(new_server, point, args, **layout):
@@ -92,23 +92,6 @@ def test_a_write_that_waits_for_the_final_snapshot_gets_misconf(new_server):
     assert server.start().client()("GET", "key") == b"1"
 
 
-@pytest.mark.parametrize("point", ["base_open", "manifest_fsync", "base_write", "base_rename", "aof_fsync"])
-def test_a_stall_in_the_rewrite_of_a_shutdown_does_not_prevent_the_exit(new_server, point):
-    server = new_server(program=failpoint_program(), shards=4, args=REWRITE_AT_SHUTDOWN)
-    client = server.client()
-    assert client("SETRANGE", "filler", 16 << 20, "x") == client("SETRANGE", "filler", 0, "x") > 0  # only a half-full cache is rewritten
-    assert client("SET", "key", 1) == "OK"
-    earlier_hits = hits(client, point)
-    assert client("DEBUG", "FAILPOINT", point, "hang") == "OK"
-    server.process.terminate()
-    wait_until(lambda: hits(client, point) > earlier_hits)
-    assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
-    wait_until(lambda: "AOF I/O is stalled" in server.log())
-    client.send("CONFIG", "SET", "shutdown-timeout", 0)
-    assert server.wait_for_exit() == 1 and "without waiting for the stalled file operation" in server.log()
-    assert server.start().client()("GET", "key") == b"1"
-
-
 def test_shutdown_nosave_ends_a_server_whose_final_snapshot_is_stalled(new_server):
     server, client = start_hanging(new_server, "snapshot_write", {"save": "3600 1"})
     server.process.terminate()
@@ -120,12 +103,13 @@ def test_shutdown_nosave_ends_a_server_whose_final_snapshot_is_stalled(new_serve
 
 
 def test_shutdown_safe_is_refused_if_the_node_gets_slots_while_it_waits(new_server):
-    node = Node(new_server, REWRITE_AT_SHUTDOWN | {"maxmemory": 1}, program=failpoint_program())
-    assert node("DEBUG", "FAILPOINT", "base_write", "hang") == "OK"
+    node = Node(new_server, {"shutdown-timeout": 600})
     operator = node.server.client()
-    operator.send("SHUTDOWN", "SAFE")
-    wait_until(lambda: "Rewriting the AOF" in node.server.log())
-    assert node("CLUSTER", "ADDSLOTS", 0) == node("DEBUG", "FAILPOINT", "base_write", "off") == "OK"
+    with closing(RawReplica(node.server)):
+        assert node("FLUSHALL") == "OK"  # the replica does not acknowledge it
+        operator.send("SHUTDOWN", "SAFE")
+        wait_until(lambda: "Waiting for replicas" in node.server.log())
+        assert node("CLUSTER", "ADDSLOTS", 0) == "OK"
     assert operator.reply() == "ERR Errors trying to SHUTDOWN. Check logs."
 
 

@@ -5,8 +5,6 @@ from pathlib import Path
 
 PARENT = Path(__file__).resolve().parents[2] / "build/flash"  # the temporary directory may be a tmpfs, which the tier refuses
 SPILL_ALL = {"flash-size": "256mb", "flash-spill-all": "yes"}
-# For a test of the AOF rewrite at shutdown. That needs RAM that is half full, and a tier would otherwise restart warm instead.
-REWRITES_AT_SHUTDOWN = {"flash-spill-all": "no", "warm-restart": "no"}
 
 default_args = {}  # of the tier of each server that does not choose its own; set by --flash
 

@@ -19,19 +19,11 @@
  * because of a full sync, or because its files have been moved or deleted (dir_watch.h), the shutdown waits instead of
  * failing.
  *
- * An AOF records no reads, so only its base tells allkeys-auto which keys are hot. Under that policy, a shutdown
- * therefore rewrites the AOF first. It goes on if that rewrite fails or has not ended within shutdown-timeout, because
- * the old files still hold all data. Writes pause only afterwards, and the replicas then get the whole timeout again.
- * A rewrite erases the earlier writes, which an operator needs to undo a FLUSHALL or to go back in time. It is
- * therefore skipped with aof-timestamp-enabled, and when the cache is less than half full. It is also skipped
- * before a warm restart, whose keys file knows the hot keys.
- *
  * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
  * to end, while clients get -BUSY and can kill it.
  *
- * NOW, NOSAVE and FORCE skip the rewrite for allkeys-auto. If aof_last_rewrite_time_sec exceeds shutdown-timeout,
- * raising the timeout keeps the hot keys. NOW also ends a wait that has begun. If appendfsync always still holds
- * back replies for a full disk, the shutdown gives up their writes, and exits with status 1.
+ * NOW also ends a wait that has begun. If appendfsync always still holds back replies for a full disk, the shutdown
+ * gives up their writes, and exits with status 1.
  *
  *   I1  The lists `stops` and `draining` belong to the holder of shard 0's baton.
  *   I2  Only the first request in `draining` can have paused writes. Later requests share its wait and its deadline.
@@ -45,7 +37,6 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
-#include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
@@ -69,7 +60,6 @@
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/eviction.h"
-#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/aof_toggle.h"
@@ -347,22 +337,8 @@ static void drain_join(struct server *server, const struct stop *stop) {
     **last = *stop;
 }
 
-/* Returns the options that `stop` or any later request has. */
-static unsigned drain_options(const struct stop *stop) {
-    unsigned options = 0;
-    for (; stop != NULL; stop = stop->next)
-        options |= stop->options;
-    return options;
-}
-
 static bool may_wait(const struct server *server, const struct stop *stop) {
-    return !(drain_options(stop) & CONFIG_SHUTDOWN_NOW) &&
-           config_process(server->config)->shutdown_timeout != 0;
-}
-
-static void drain_set_deadline(struct shard *shard) {
-    shard->server->shutdown->drain_deadline_ns =
-        io_fresh_ns(shard->io) + (int64_t)config_process(shard->server->config)->shutdown_timeout * NS_PER_S;
+    return !(stop->options & CONFIG_SHUTDOWN_NOW) && config_process(server->config)->shutdown_timeout != 0;
 }
 
 /* A handover can lose what a plain restart keeps: the successor may be stopping too, and may return last or empty. So
@@ -384,56 +360,9 @@ static bool drain_pause_writes(struct shard *shard, struct stop *stop) {
         return false;
     stop->has_paused_writes = true;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
-    drain_set_deadline(shard);
+    shard->server->shutdown->drain_deadline_ns =
+        io_fresh_ns(shard->io) + (int64_t)config_process(shard->server->config)->shutdown_timeout * NS_PER_S;
     return true;
-}
-
-/* True if some limit under allkeys-auto is at least half used. A cache with less, as after a mistaken FLUSHALL, has
- * time to find its hot keys again before it must evict. */
-static bool has_full_auto_cache(const struct shard *shard) {
-    MEMORY_LIMITS_FOR_EACH (limit, shard)
-        if (limit->rules->policy == EVICT_ALLKEYS_AUTO && limit->limit_bytes != 0 &&
-            eviction_peek_total_bytes(limit) >= limit->limit_bytes / 2)
-            return true;
-    return false;
-}
-
-/* True if the AOF should be rewritten to keep the hot keys, and neither `stop` nor a later request is urgent. A
- * rewrite would erase the history that an operator needs for point-in-time recovery. */
-static bool wants_rewrite(const struct server *server, const struct stop *stop) {
-    if (!may_wait(server, stop) || (drain_options(stop) & (CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_FORCE)))
-        return false;
-    return has_full_auto_cache(server->shards[0]) && !config_aof(server->config)->aof_timestamp_enabled &&
-           !config_restarts_warm(server->config) && config_aof(server->config)->appendonly &&
-           has_data_set(server) && aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
-           !atomic_load(&server->is_stopping);
-}
-
-static void drain_begin_rewrite(struct shard *shard) {
-    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
-               "Rewriting the AOF, so that allkeys-auto knows its hot keys after the restart. "
-               "SHUTDOWN NOW skips this.");
-    (void)aof_rewrite_request(shard); /* a rewrite that is already running serves as well */
-    shard->server->shutdown->is_rewriting = true;
-    drain_set_deadline(shard);
-}
-
-/* Goes on to the wait for replicas if the rewrite has ended, is overdue or is no longer wanted. */
-static void drain_tick_rewrite(struct shard *shard) {
-    struct server *server = shard->server;
-    struct shutdown *shutdown = server->shutdown;
-    if (wants_rewrite(server, shutdown->draining) &&
-        (server->rewrite->run != NULL || server->rewrite->is_starting)) {
-        if (io_fresh_ns(shard->io) < shutdown->drain_deadline_ns)
-            return;
-        logger_log(
-            &server->logger, LOGLEVEL_WARNING,
-            "The AOF rewrite did not finish within shutdown-timeout. Shutting down without it: no data "
-            "is lost, but allkeys-auto will know only the hot keys of the last complete rewrite.");
-    }
-    shutdown->is_rewriting = false;
-    if (!atomic_load(&server->is_stopping))
-        (void)drain_pause_writes(shard, shutdown->draining);
 }
 
 static bool must_wait_for_aof(const struct server *server, const struct stop *stop) {
@@ -482,10 +411,7 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
         stop_refuse(shard, stop);
         return;
     }
-    if (shutdown->draining == NULL && wants_rewrite(server, stop))
-        drain_begin_rewrite(shard);
-    bool is_waiting =
-        shutdown->is_rewriting || (shutdown->draining != NULL && shutdown->draining->has_paused_writes);
+    bool is_waiting = shutdown->draining != NULL && shutdown->draining->has_paused_writes;
     if (is_waiting ? may_wait(server, stop) : shutdown->draining == NULL && drain_pause_writes(shard, stop)) {
         drain_join(shard->server, stop);
     } else if (must_wait_for_aof(server, stop)) {
@@ -510,7 +436,6 @@ static void drain_end(struct server *server) {
     bool has_paused_writes = server->shutdown->draining->has_paused_writes;
     for (struct stop *stop; (stop = server->shutdown->draining) != NULL; mem_free(stop))
         server->shutdown->draining = stop->next;
-    server->shutdown->is_rewriting = false;
     health_set(server, HEALTH_SHUTTING_DOWN, false);
     if (has_paused_writes && !atomic_load(&server->is_stopping))
         replication_end_drain(server);
@@ -541,9 +466,7 @@ static const char *drain_find_shortfall(const struct server *server, bool *may_w
  * the check of drain_check_files. */
 static void drain_tick(struct shard *shard, bool is_checked) {
     struct server *server = shard->server;
-    if (server->shutdown->is_rewriting)
-        drain_tick_rewrite(shard);
-    if (server->shutdown->is_rewriting || must_wait_for_aof(server, server->shutdown->draining) ||
+    if (must_wait_for_aof(server, server->shutdown->draining) ||
         must_wait_for_promotion(server, server->shutdown->draining))
         return;
     bool may_wait_longer;

@@ -32,12 +32,11 @@ struct shutdown {
     struct link stops;              /* shard 0: the requests that wait for every shard to respond */
     pthread_t signal_thread;
     struct stop *draining;     /* shard 0: the requests that wait for replicas or the AOF, oldest first */
-    int64_t drain_deadline_ns; /* shard 0: monotonic end of the wait for the rewrite or for replicas */
-    bool is_rewriting;   /* shard 0: the requests in `draining` wait for the AOF rewrite of allkeys-auto */
-    bool is_checking;    /* shard 0: dir_watch_check is running for the requests in `draining` */
-    enum err keys_fault; /* shard 0: the result of that check while it is acted on; otherwise ERR_OK */
-    bool wants_failover; /* shard 0: the last shutdown that began had FAILOVER */
-    bool has_aof;        /* shard 0, then the main thread: the AOF was loadable when replication stopped */
+    int64_t drain_deadline_ns; /* shard 0: monotonic end of the wait for replicas */
+    bool is_checking;          /* shard 0: dir_watch_check is running for the requests in `draining` */
+    enum err keys_fault;       /* shard 0: the result of that check while it is acted on; otherwise ERR_OK */
+    bool wants_failover;       /* shard 0: the last shutdown that began had FAILOVER */
+    bool has_aof; /* shard 0, then the main thread: the AOF was loadable when replication stopped */
 };
 
 /* Parses the options of SHUTDOWN into enum config_shutdown bits, or SHUTDOWN_ABORT. Returns false on a syntax error. */

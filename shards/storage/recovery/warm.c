@@ -344,7 +344,8 @@ bool warm_open(struct server *server, const char *node_id) {
     warm->dir = mem_dup_text(bytes_cstr(config_process(server->config)->dir));
     if (io_fs_open(server->fs, ".", O_RDONLY | O_DIRECTORY, 0, &warm->lock) != ERR_OK)
         warm->lock = -1;
-    bool is_refused = warm_is_shared(server) && tier_dir == NULL && config_restarts_warm(server->config);
+    bool is_refused = warm_is_shared(server) && tier_dir == NULL &&
+                      config_snapshots(server->config)->warm_restart == WARM_RESTART_YES;
     if (is_refused || !warm_choose(server, NULL, why, sizeof why)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s", why);
         return false;

@@ -6,7 +6,6 @@ import subprocess
 
 import pytest
 
-from support import flash
 from support.replication import info, start_replica, wait_for_replicas
 from support.server import REDIS, program_under_test
 from support.wait import wait_until
@@ -51,7 +50,8 @@ def test_allkeys_auto_keeps_its_hot_keys(new_server, shards, way):
     else:
         assert client.do("SAVE" if way == "snapshot" else "CONFIG SET appendonly yes") == "OK"
         wait_until(lambda: info(client, "aof_rewrite_in_progress") == info(client, "aof_rewrite_scheduled") == "0")
-        assert server.terminate() == 0
+        client.send("SHUTDOWN", "NOSAVE")  # without a keys file
+        assert server.wait_for_exit() == 0
         client = server.start(shards=2, args={"appendonly": "no" if way == "snapshot" else "yes"}).client()
     assert set(client.pipeline(*(("OBJECT", "FREQ", key) for key in HOT))) == {1}
     write(client, "new", 9000)
@@ -124,100 +124,33 @@ def test_a_promoted_replica_has_not_learned_from_evictions(new_server):
     assert hot_keys_after_flood(replica) >= 0.95
 
 
-def half_full(new_server, args):
-    """A server with an AOF, and with one key that makes it full enough for a rewrite at shutdown."""
-    server = new_server(shards=2, args=AUTO | flash.REWRITES_AT_SHUTDOWN | {"appendonly": "yes", "maxmemory": "32mb"} | args)
-    client = server.client()
-    assert client("SETRANGE", "filler", 16 << 20, "x") == (16 << 20) + 1
-    assert client("SETRANGE", "filler", 0, "x") == (16 << 20) + 1  # a write publishes its shard's memory at once
-    return server
-
-
-def test_a_shutdown_after_a_flushall_keeps_the_history_in_the_aof(new_server):
-    """Redis never rewrites its AOF at a shutdown, so its users stop the server in order to undo a FLUSHALL."""
-    server = half_full(new_server, {})
-    client = server.client()
-    assert client("SET", "k", "precious") == client("FLUSHALL") == "OK"
-    wait_until(lambda: int(info(client, "used_memory")) < 8 << 20)
-    assert client("SET", "filler", "x") == "OK"
+def test_a_shutdown_keeps_the_history_in_the_aof(new_server):
+    """Redis never rewrites its AOF at a shutdown, so its users stop the server in order to undo a write."""
+    server, client = full_cache(new_server, 2)
+    assert client.pipeline("SET k precious", "SET k wrong") == ["OK"] * 2
     assert server.terminate() == 0
     assert any(b"precious" in path.read_bytes() for path in server.data_dir.glob("appendonlydir/*.seg"))
 
 
-def test_a_shutdown_keeps_the_history_of_an_aof_with_timestamps(new_server):
-    server = half_full(new_server, {"aof-timestamp-enabled": "yes"})
-    assert server.client().pipeline("SET k precious", "SET k wrong") == ["OK"] * 2
-    assert server.terminate() == 0
-    assert any(b"precious" in path.read_bytes() for path in server.data_dir.glob("appendonlydir/*.seg"))
-
-
-@pytest.mark.parametrize("option, policy, rewrites", [("", "allkeys-auto", True), ("NOW", "allkeys-auto", False), ("NOSAVE", "allkeys-auto", False),
-                                                      ("", "allkeys-lru", False)])
-def test_which_shutdowns_rewrite_the_aof(new_server, option, policy, rewrites):
-    server = half_full(new_server, {"maxmemory-policy": policy})
+@pytest.mark.parametrize("args, option, is_warm", [
+    ({}, "", True), ({}, "NOSAVE", False), ({"warm-restart": "no"}, "", False), ({"appendonly": "no", "save": [3600, 1]}, "", False),
+    ({"maxmemory-policy": "allkeys-lru"}, "", False), ({"maxmemory-policy": "noeviction", "db-maxmemory": [1, "1mb", "allkeys-auto"]}, "", True)])
+def test_which_restarts_of_a_cache_are_warm(new_server, args, option, is_warm):
+    server = new_server(shards=2, tier={}, args=AUTO | {"appendonly": "yes"} | args)
     client = server.client()
     assert client("SET", "k", "v") == "OK"
     client.send("SHUTDOWN", *option.split())
     assert server.wait_for_exit() == 0
-    assert bool(list(server.data_dir.glob("appendonlydir/*.rdb"))) == rewrites
+    assert (server.data_dir / "dump.rdb.keys").exists() == is_warm
     assert server.start().client()("GET", "k") == b"v"
 
 
-def test_an_urgent_shutdown_does_not_wait_for_the_rewrite(new_server):
-    server = half_full(new_server, {"rdb-key-save-delay": 1000000})
-    client = server.client()
-    write(client, "key", 1000)
-    server.process.terminate()
-    wait_until(lambda: info(client, "aof_rewrite_in_progress") == "1")
-    assert client("SET", "last", 1) == "OK"
-    client.send("SHUTDOWN", "NOW")
-    assert server.wait_for_exit() == 0
-    assert server.start().client()("DBSIZE") == 1002
-
-
-@pytest.mark.parametrize("obstacle, timeout, save", [("rewrite", 1, ""), ("rewrite", 1, [3600, 1]), ("rewrite", 0, ""), ("BGSAVE", 1, ""), ("replica", 1, "")])
-def test_shutdown_timeout_limits_the_wait_for_the_rewrite(new_server, obstacle, timeout, save):
-    """The rewrite, or the BGSAVE that it waits for, would take minutes."""
-    server = half_full(new_server, {"shutdown-timeout": timeout, "save": save})
-    client = server.client()
-    if obstacle == "replica":
-        start_replica(new_server, server, program_under_test(), AUTO)
-    write(client, "key", 1000)
-    if obstacle == "replica":
-        wait_for_replicas(client)
-    assert client("CONFIG", "SET", "rdb-key-save-delay", 500000) == "OK"
-    if obstacle == "BGSAVE":
-        assert client("BGSAVE") == "Background saving started"
-    server.process.terminate()
-    if save:
-        wait_until(lambda: "Saving the final RDB snapshot" in server.log())
-        client.send("SHUTDOWN", "NOSAVE")
-    assert server.wait_for_exit() == 0
-    assert ("rewrite did not finish within shutdown-timeout" in server.log()) == (timeout != 0)
-    assert server.start().client()("DBSIZE") == 1001
-
-
-def test_writes_go_on_during_the_rewrite_and_reach_the_replica(new_server):
-    server = half_full(new_server, {"shutdown-timeout": 600})
-    replica, client = start_replica(new_server, server, program_under_test(), AUTO), server.client()
-    write(client, "key", 1000)
-    wait_for_replicas(client)
-    assert client("CONFIG", "SET", "rdb-key-save-delay", 500000) == "OK"
-    server.process.terminate()
-    wait_until(lambda: info(client, "aof_rewrite_in_progress") == "1")
-    assert client("SET", "last", 1) == "OK"
-    client.send("SHUTDOWN", "NOSAVE")
-    assert server.wait_for_exit() == 0 and "Waiting for replicas" in server.log()
-    assert replica("GET", "last") == b"1"
-
-
-def test_a_primary_with_a_replica_rewrites_the_aof_before_it_stops(new_server):
-    server = half_full(new_server, {})
-    start_replica(new_server, server, program_under_test(), AUTO)
-    client = server.client()
-    write(client, "key", 100)
-    wait_for_replicas(client)
-    assert server.terminate() == 0 and list(server.data_dir.glob("appendonlydir/*.rdb"))
+def test_two_caches_with_an_aof_each_can_share_a_directory(new_server):
+    first = new_server(shards=1, args=AUTO | {"appendonly": "yes"})
+    second = new_server(shards=1, data_dir=first.data_dir, args=AUTO | {"appendonly": "yes", "appenddirname": "other"})
+    assert first.client()("SET", "k", 1) == second.client()("SET", "k", 2) == "OK"
+    assert first.terminate() == second.terminate() == 0
+    assert [server.start().client()("GET", "k") for server in (first, second)] == [b"1", b"2"]
 
 
 @pytest.mark.parametrize("policy, command", [("allkeys-lfu", "FREQ"), ("allkeys-lru", "IDLETIME")])
