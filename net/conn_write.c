@@ -12,9 +12,11 @@
 #include "net/conn.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/optimization.h"
 #include "core/base/time_units.h"
 #include "net/conn_read.h"
+#include "net/conn_withhold.h"
 
 enum {
     OUTPUT_KEEP_BYTES = 16 * 1024,   /* larger send buffers are freed in the next iteration */
@@ -46,11 +48,25 @@ static void conn_count_send(struct conn *conn, size_t bytes) {
     conn_usage_add(conn->usage, CONN_USAGE_OUT_BYTES, bytes);
 }
 
+void conn_withhold_output(struct conn *conn, uint64_t offset) {
+    conn->waiting.is_withheld = offset != CONN_WITHHOLD_NONE;
+    conn->waiting.withheld_offset = offset;
+    conn_link_output(conn);
+}
+
+/* How many of the next `bytes` of the queue are not withheld. */
+static size_t conn_sendable_bytes(const struct conn *conn, size_t bytes) {
+    const struct out_queue *queue = &conn->waiting;
+    dcheck(!queue->is_withheld || queue->withheld_offset >= conn->activity.net_out_bytes);
+    return queue->is_withheld ? MIN_OF(queue->withheld_offset - conn->activity.net_out_bytes, bytes) : bytes;
+}
+
 /* Sends from the queue. Returns false if the socket is full and a send must be queued to learn when it has room. */
 ATTR_NOINLINE static bool conn_send_queue(struct conn *conn) {
     struct iovec pieces[OUTPUT_PIECES_MAX];
     size_t count = COUNT_OF(pieces);
-    size_t offered = out_queue_peek(&conn->waiting, pieces, &count, OUTPUT_SEND_BYTES_MAX);
+    size_t offered =
+        out_queue_peek(&conn->waiting, pieces, &count, conn_sendable_bytes(conn, OUTPUT_SEND_BYTES_MAX));
     size_t sent = io_stream_sendv_now(conn_host_io(conn->host), &conn->stream, pieces, count);
     out_queue_consume(&conn->waiting, sent);
     conn_count_send(conn, sent);
@@ -78,7 +94,8 @@ static void conn_take_output(struct conn *conn) {
     if (UNLIKELY(conn->waiting.count)) {
         struct iovec piece;
         size_t count = 1;
-        size_t bytes = out_queue_peek(&conn->waiting, &piece, &count, OUTPUT_RETRY_BYTES);
+        size_t bytes =
+            out_queue_peek(&conn->waiting, &piece, &count, conn_sendable_bytes(conn, OUTPUT_RETRY_BYTES));
         buf_clear(&conn->sending, OUTPUT_KEEP_BYTES);
         buf_put(&conn->sending, piece.iov_base, bytes);
         out_queue_consume(&conn->waiting, bytes);
@@ -150,8 +167,14 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         return false;
     if (UNLIKELY(conn->out.refs != NULL))
         conn_queue_output(conn);
-    if (UNLIKELY(conn->waiting.has_gap))
-        return conn_close_at_gap(conn);
+    if (UNLIKELY(conn->waiting.has_gap || conn->waiting.is_withheld)) {
+        if (conn->waiting.has_gap)
+            return conn_close_at_gap(conn);
+        if (conn_sendable_bytes(conn, 1) == 0) /* conn_withhold_output reschedules */
+            return false;
+        if (conn->out.len != 0) /* only the queue can be sent in part */
+            conn_queue_output(conn);
+    }
     /* After a long script has flushed in this iteration, try again in the next. Otherwise on_drained reschedules. */
     if (!is_discarding && !io_stream_can_send(&conn->stream))
         return io_stream_has_sent(&conn->stream);
@@ -225,8 +248,8 @@ void conn_flush_all(struct conn_host *host, bool may_wait) {
 static void conn_send_early(struct conn *conn) {
     struct conn_host *host = conn->host;
     if (conn->close_asap || conn->close_after_reply || conn->is_input_ended || !conn->is_authenticated ||
-        conn->waiting.count || conn->out.refs || conn_output_bytes(conn) > host->output_check_bytes ||
-        !io_stream_can_send(&conn->stream))
+        conn->waiting.count || conn->waiting.is_withheld || conn->out.refs ||
+        conn_output_bytes(conn) > host->output_check_bytes || !io_stream_can_send(&conn->stream))
         return; /* leave it to conn_flush, which checks the limits */
     size_t sent = io_stream_send_now(conn_host_io(host), &conn->stream, buf_bytes(&conn->out));
     conn_count_send(conn, sent);

@@ -36,8 +36,11 @@ static struct buf take_first(struct out_queue *queue) {
     queue->head = (queue->head + 1) & (queue->cap - 1);
     queue->count--;
     queue->sent = (struct out_cursor){0};
-    if (queue->count == 0)
-        out_queue_deinit(queue);
+    if (queue->count == 0) {
+        mem_free(queue->ring);
+        *queue =
+            (struct out_queue){.is_withheld = queue->is_withheld, .withheld_offset = queue->withheld_offset};
+    }
     return block;
 }
 

@@ -24,6 +24,9 @@ struct out_queue {
     size_t bytes;           /* not yet sent */
     struct out_cursor sent; /* in the first block */
     bool has_gap;           /* see buf_ref.h; nothing may be sent any more */
+    /* For conn_withhold.h. These two outlast the blocks. */
+    bool is_withheld;
+    uint64_t withheld_offset;
 };
 
 void out_queue_deinit(struct out_queue *queue);

@@ -65,8 +65,10 @@ bool event_order_is_observed(const struct shard *shard) {
 }
 
 ATTR_LINK_INLINE uint16_t event_order_flag(const struct shard *shard, const struct conn *conn) {
-    bool is_pipelined = UNLIKELY(shard->engine.ops.on_event != NULL) && !reply_order_is_idle(&conn->order) &&
-                        !engine_has_all_keys(&shard->engine);
+    bool may_matter = UNLIKELY(shard->engine.ops.on_event != NULL) ||
+                      conn->order.head < shard_conn_of(conn)->route.until[ROUTE_MAY_BE_LOST]; /* embargo.h */
+    bool is_pipelined =
+        may_matter && !reply_order_is_idle(&conn->order) && !engine_has_all_keys(&shard->engine);
     return is_pipelined ? REQUEST_IS_PIPELINED : 0;
 }
 

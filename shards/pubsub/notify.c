@@ -163,11 +163,13 @@ static void notify_deliver_record(struct shard *shard, const struct notify_event
                                   struct bytes rest) {
     struct push_cause outer = shard->cause;
     shard->cause = header->cause;
+    shard->pubsub->announcer = header->rank.cause;
     if (header->name != NULL)
         notify_deliver(
             shard, &(struct key_event){.db = header->db, .name = header->name, .key = text, .fields = rest});
     else
         (void)pubsub_deliver(shard, header->kind, text, rest);
+    shard->pubsub->announcer = (struct push_cause){};
     shard->cause = outer;
 }
 

@@ -34,6 +34,7 @@
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
 #include "core/resp/resp_write.h"
+#include "shards/pubsub/embargo.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"
@@ -309,6 +310,8 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
         if (UNLIKELY(shard->pubsub->skips_ports) && conn->is_shard_port)
             continue;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
+        if (UNLIKELY(shard->has_lsns))
+            embargo_impose(shard, conn, shard->pubsub->announcer);
         if (!shard_push(shard, conn, buf_span_all(text)))
             /* Keep later pushes behind this one, so that all subscribers see one order. */
             reply_order_fence(&conn->order);
@@ -369,7 +372,13 @@ uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes 
 
 uint64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct bytes channel,
                         struct bytes message) {
+    const struct request *r = shard->current;
+    /* A single shard never sets that flag. */
+    bool is_pipelined = (r->flags & REQUEST_IS_PIPELINED) || engine_has_all_keys(&shard->engine);
+    if (r->command->scope != SCOPE_SUBSCRIBERS || is_pipelined)
+        shard->pubsub->announcer = shard_get_cause(shard);
     uint64_t receivers = pubsub_deliver(shard, kind, channel, message);
+    shard->pubsub->announcer = (struct push_cause){};
     if (receivers != 0)
         receipt_sign(shard, receipt_issue(shard, shard_get_cause(shard)));
     return receivers;

@@ -16,6 +16,7 @@
 #include "core/command/command.h"
 #include "shards/pubsub/notify_pace.h"
 #include "shards/pubsub/topics.h"
+#include "shards/runtime/request.h"
 
 #include <pthread.h>
 
@@ -39,7 +40,8 @@ struct pubsub {
     uint32_t clients; /* local connections with subscriptions */
     /* The event being delivered is about another shard's key, so clients of shard ports do not get it. */
     bool skips_ports;
-    const char *event; /* the name of the keyspace event that is being delivered, or NULL */
+    const char *event;           /* the name of the keyspace event that is being delivered, or NULL */
+    struct push_cause announcer; /* of the message that is being delivered; see embargo_impose */
     struct notify_pace pace;
     int64_t next_skip_log_ms; /* Unix time before which a message that skips the patterns is not logged */
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */

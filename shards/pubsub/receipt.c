@@ -48,6 +48,7 @@ struct receipt_forward {
 
 void receipt_init(struct receipts *receipts) {
     link_init_head(&receipts->issued);
+    embargo_init(&receipts->embargoes);
 }
 
 static void receipt_pass_deinit(struct receipt_pass *pass) {
@@ -61,6 +62,7 @@ static void receipt_pass_deinit(struct receipt_pass *pass) {
 void receipt_deinit(struct receipts *receipts) {
     receipt_pass_deinit(&receipts->queued);
     receipt_pass_deinit(&receipts->flushed);
+    embargo_deinit(&receipts->embargoes);
     last_writes_clear(&receipts->keys);
 }
 
@@ -263,9 +265,7 @@ static struct receipt_pass *receipt_get_pass(struct shard *shard) {
     return &shard->receipts->queued;
 }
 
-static void receipt_add_signature(struct shard *shard, struct receipt_signature signature) {
-    if (signature.receipt == NULL)
-        return;
+static void receipt_queue_signature(struct shard *shard, struct receipt_signature signature) {
     struct receipt_pass *pass = receipt_get_pass(shard);
     struct receipt_signature *last = pass->signatures.count != 0 ? &DYNARRAY_LAST(&pass->signatures) : NULL;
     if (last == NULL || last->receipt != signature.receipt) {
@@ -274,6 +274,18 @@ static void receipt_add_signature(struct shard *shard, struct receipt_signature 
     }
     last->is_final &= signature.is_final;
     receipt_release(shard, signature.receipt);
+}
+
+static void receipt_add_signature(struct shard *shard, struct receipt_signature signature) {
+    if (signature.receipt == NULL)
+        return;
+    if (UNLIKELY(embargo_is_any(&shard->receipts->embargoes))) /* the next send may leave the push behind */
+        embargo_keep(shard, receipt_retain(signature.receipt));
+    receipt_queue_signature(shard, signature);
+}
+
+void receipt_sign_lifted(struct shard *shard, struct receipt *receipt) {
+    receipt_queue_signature(shard, (struct receipt_signature){.receipt = receipt, .is_final = true});
 }
 
 void receipt_sign(struct shard *shard, struct receipt *receipt) {

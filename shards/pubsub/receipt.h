@@ -13,9 +13,10 @@
  *   fills it <---------- reply --- |                                  sends it
  *   sends the reply <-- release -- confirms it <------ receipt ------- signs
  *
- * A signature waits only for the shard, and never for a client or a reply. So a client that does not read delays
- * nobody, and two clients that invalidate each other cannot deadlock. The price is that a push is not covered if its
- * socket is full, or if it has to follow an outstanding reply of its own connection; tracking_send.c avoids the latter.
+ * A signature waits only for the shard and its embargoes (embargo.h), and never for a client. So a client that does not
+ * read delays nobody, and two clients that invalidate each other cannot deadlock. The price is that a push is not
+ * covered if its socket is full, or if it has to follow an outstanding reply of its own connection; tracking_send.c
+ * avoids the latter.
  * A shard signs nothing while it runs a script, so the held replies wait for its end, and do not become BUSY errors.
  *
  * One receipt serves all pushes of the issuer's iteration or visit. Commands on other keys do not wait.
@@ -26,6 +27,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "core/base/shard_set.h"
+#include "shards/pubsub/embargo.h"
 #include "shards/request/commit/last_writes.h"
 #include "shards/runtime/request.h"
 
@@ -59,6 +61,7 @@ struct receipts {
     /* The shard's role as a signer. */
     bool is_queued, is_flushed; /* the pass of that name is not empty */
     struct receipt_pass queued, flushed;
+    struct embargoes embargoes; /* for embargo.c */
 };
 
 void receipt_init(struct receipts *receipts);
@@ -115,6 +118,9 @@ void receipt_release(struct shard *shard, struct receipt *receipt);
 
 /* Takes a reference, and releases it once the output that is queued in this iteration has been sent. */
 void receipt_sign(struct shard *shard, struct receipt *receipt);
+
+/* Like receipt_sign, for a reference that an embargo has kept (embargo.h). It is not NULL. */
+void receipt_sign_lifted(struct shard *shard, struct receipt *receipt);
 
 /* The shard has passed a push on to shard `to`, so the signatures of this iteration wait for that shard too. */
 void receipt_note_forwarded(struct shard *shard, unsigned to);

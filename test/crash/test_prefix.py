@@ -9,6 +9,7 @@ import shutil
 
 import pytest
 from support import stall
+from support.no_reply import has_no_reply
 from support.placement import client_on, keys_of, one_key_per_shard
 from support.replication import info
 from support.resp import encode
@@ -265,3 +266,72 @@ def test_a_promotion_after_a_damaged_frame_keeps_a_prefix(new_server):
         assert [client(*STORE), client(*ENQUEUE)] == [1, 1]
         wait_for_info(replica.client(), "replication", "master_link_status", "down")
         assert keys_in(promote(replica)) == as_bytes(EARLY)
+
+
+# ---- a subscriber ----
+
+PUBLISH = ("PUBLISH", "news", "stored")
+SCRIPT = "redis.call('SET', KEYS[1], 1) redis.call('PUBLISH', 'news', 'stored')"
+ANNOUNCEMENTS = {
+    "pipeline": [("SET", OTHER, 1), PUBLISH],
+    "transaction": [("MULTI",), ("SET", OTHER, 1), PUBLISH, ("EXEC",)],
+    "script": [("EVAL", SCRIPT, 1, OTHER)],
+    "lent keys": [("EVAL", SCRIPT, 2, OTHER, JOB)],
+    "event": [("HSET", OTHER, "state", "new")],
+    "event of lent keys": [("RENAME", JOB, OTHER)],
+}
+
+
+def subscribe(server, channel):
+    subscriber = client_on(server, 2)
+    assert subscriber("SUBSCRIBE", channel) == [b"subscribe", channel.encode(), 1]
+    return subscriber
+
+
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.parametrize("case", ANNOUNCEMENTS)
+def test_a_message_waits_for_the_fsync_of_the_write_that_it_announces(new_server, case):
+    """Or a write that the subscriber sends in answer could survive without that one."""
+    is_event = case.startswith("event")
+    server = new_server(shards=SHARDS, args=AOF | {"appendfsync": "always"} | ({"notify-keyspace-events": "Kgh"} if is_event else {}))
+    writer, observer = client_on(server, 0), server.client()
+    assert writer("MSET", EARLY, 1, JOB, 1, QUEUE, 1, OTHER, 1) == "OK"
+    aof_thread = find_aof_thread(server, OTHER)
+    assert writer("DEL", OTHER) == 1
+    subscriber = subscribe(server, f"__keyspace@0__:{OTHER}" if is_event else "news")
+    changes = info(observer, "rdb_changes_since_last_save")
+    with stall.task_stalled(aof_thread):
+        writer.send_raw(b"".join(encode(*command) for command in ANNOUNCEMENTS[case]))
+        wait_until(lambda: info(observer, "rdb_changes_since_last_save") != changes)
+        assert has_no_reply(observer, subscriber)
+    assert subscriber.read()[0] == b"message"
+
+
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.parametrize("store", ["aof", "replica"])
+def test_a_message_waits_for_a_write_that_has_yet_to_run_and_earlier_ones_do_not(new_server, store):
+    server = new_server(shards=SHARDS, args=REPLICATION | stall.ARGS | (AOF if store == "aof" else {}))
+    if store == "replica":
+        follow(new_server, server)
+    subscriber, writer, observers = subscribe(server, "news"), client_on(server, 0), [client_on(server, shard) for shard in (0, 2)]
+    stall.spare_publishers(server, writer)
+    with stall.stalled(server, 1):
+        writer.send_raw(encode("PUBLISH", "news", "early") + encode(*STORE) + encode(*PUBLISH))
+        assert subscriber.read() == [b"message", b"news", b"early"]
+        stall.settle(*observers)
+        assert subscriber.is_silent(0.001)
+    assert [writer.read() for _ in range(3)] == [1, 1, 1] and not subscriber.is_silent(0)
+    assert subscriber.read() == [b"message", b"news", b"stored"]
+
+
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
+def test_a_message_does_not_wait_for_the_acknowledgements_of_replicas(new_server):
+    primary = new_server(shards=SHARDS, args=REPLICATION | AOF | {"appendfsync": "always", "min-replicas-ack-timeout": 600_000})
+    replica = follow(new_server, primary)
+    subscriber, writer = subscribe(primary, "news"), client_on(primary, 0)
+    assert writer("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+    wait_until(lambda: writer("SET", EARLY, 2) == "OK")
+    assert replica.client()("CLIENT", "PAUSE", 600_000, "WRITE") == "OK"
+    writer.send_raw(encode(*STORE) + encode(*PUBLISH))
+    assert subscriber.read() == [b"message", b"news", b"stored"] and writer.is_silent(0.001)
+    assert replica.client()("CLIENT", "UNPAUSE") == "OK" and [writer.read(), writer.read()] == [1, 1]

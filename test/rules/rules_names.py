@@ -136,7 +136,7 @@ RESTRICTIONS = [
         r"net/(conn|conn_memory|out_queue|reply_order)\.c",  # a client's buffers count only while it holds them
         TRANSIT_CODE,  # requests and replies in transit
         # the messages that a request causes
-        r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking|tracking_send|receipt|event_order)|request/stats/monitor|execute/txn/(multi|watch))\.c",
+        r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking|tracking_send|receipt|embargo|event_order)|request/stats/monitor|execute/txn/(multi|watch))\.c",
         r"shards/[\w/]+/(cmd_\w+|acl_update|client_filter|definitions|migrate_dump)\.c",  # the input of a command that waits for other shards or nodes
         # the state of a read that runs in slices
         r"core/handlers/generic/cmd_keys\.c|core/keyspace/keyspace_listing\.c|core/types/vectorset/cmd_vectorset_search\.c",

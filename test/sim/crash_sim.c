@@ -11,12 +11,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+extern const struct workload workload_announced;
+
 enum {
     CYCLES_MAX = 5,
     CYCLE_STEPS_MAX = 40000,
     FAILED_FSYNC_EVERY = 8,
     VECTORS_EVERY = 11,
     SEARCH_EVERY = 17,
+    ANNOUNCED_EVERY = 13,
     SERIES_EVERY = 7
 };
 
@@ -34,6 +37,10 @@ static void add_workloads(struct harness *h) {
     while (harness_workloads[count])
         count++;
     const char *only = getenv("SIM_WORKLOAD");
+    if (only ? strcmp(workload_announced.name, only) == 0 : h->seed % ANNOUNCED_EVERY == 3) {
+        harness_add_workload(h, &workload_announced, 500); /* alone, because it turns keyspace events on */
+        return;
+    }
     for (unsigned k = 0; only && k < count; k++)
         if (strcmp(harness_workloads[k]->name, only) == 0)
             harness_add_workload(h, harness_workloads[k], 500);

@@ -86,7 +86,7 @@ uint64_t commit_reserve(struct shard *shard, bool is_part) {
     (void)commit_cut(shard);
     uint64_t lsn = commit_use_lsn(commit);
     (void)commit_cut(shard);
-    if (is_part && MIN_OF(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX)
+    if (is_part && commit_has_store(commit))
         commit_queue_add_part(&commit->groups, lsn);
     return lsn;
 }
@@ -176,6 +176,37 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     struct pending_progress progress = load_progress(commit);
     send_notices(shard, notify, &progress);
     pending_replies_commit(shard, shard->index, &progress, is_aof_lost(shard));
+}
+
+bool commit_is_stored(const struct shard *shard, unsigned from, uint64_t lsn) {
+    const struct commit *commit = shard->server->shards[from]->commit;
+    return (lsn & ~(uint64_t)LSN_IS_REPLICATED) <=
+           atomic_load_explicit(&commit->committed[0], memory_order_acquire);
+}
+
+struct commit_request {
+    struct message message;
+    unsigned from;
+    uint64_t lsn;
+};
+
+static void on_notice_request(struct shard *shard, struct message *message) {
+    struct commit_request *request = CONTAINER_OF(message, struct commit_request, message);
+    struct shard_set notify = {};
+    bool is_stored = commit_is_stored(shard, shard->index, request->lsn);
+    shard_set_add(is_stored ? &notify : &shard->commit->to_notify[0], request->from);
+    commit_raise(&shard->commit->notify_lsn[request->from][0], request->lsn);
+    mem_free(request);
+    update_commit_state(shard, &notify);
+}
+
+void commit_request_notice(struct shard *shard, unsigned from, uint64_t lsn) {
+    struct commit_request *request = mem_alloc_uncounted(sizeof *request);
+    *request =
+        (struct commit_request){.message = {.run = on_notice_request, .run_while_busy = shard_run_while_busy},
+                                .from = shard->index,
+                                .lsn = lsn & ~(uint64_t)LSN_IS_REPLICATED};
+    shard_send(shard, from, &request->message);
 }
 
 /* Turns LSNs on or off. Without an AOF and replicas no reply can wait, so commands skip commit_begin and commit_end. */

@@ -104,6 +104,11 @@ static inline uint64_t commit_get_limit(const struct commit *commit, enum commit
     return commit->limits[condition];
 }
 
+/* True if effects are stored anywhere: in an AOF, or on shard streams. */
+static inline bool commit_has_store(const struct commit *commit) {
+    return MIN_OF(commit->limits[COMMIT_AOF], commit->limits[COMMIT_STREAMS]) != UINT64_MAX;
+}
+
 /* The limit of the two conditions that concern only changes to the data. */
 static inline uint64_t commit_replicated_limit(const struct commit *commit) {
     return MIN_OF(commit->limits[COMMIT_MERGED], commit->limits[COMMIT_REPLICAS]);
@@ -179,3 +184,9 @@ void commit_track_write_all(struct shard *shard, uint64_t lsn);
 
 /* On a coordinator: learns what shard `from` has committed, ahead of its notice, and releases those replies. */
 void commit_poll(struct shard *shard, unsigned from);
+
+/* True if shard `from` has stored its effects up to `lsn`, whatever the level of that. */
+bool commit_is_stored(const struct shard *shard, unsigned from, uint64_t lsn);
+
+/* Makes shard `from` send a notice to this one when commit_is_stored has become true. */
+void commit_request_notice(struct shard *shard, unsigned from, uint64_t lsn);

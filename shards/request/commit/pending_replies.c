@@ -52,6 +52,7 @@ void pending_replies_add(struct pending_replies *pending, unsigned from, const s
     if (q->tail - q->head == q->cap)
         pending_replies_grow(q);
     *entry_at(q, q->tail++) = *entry;
+    pending->from[from].newest = lsn_later(entry->lsn, pending->from[from].newest);
     pending->count += entry->count;
     entry->conn->in_flight++;
 }

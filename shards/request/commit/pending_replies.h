@@ -52,7 +52,8 @@ struct pending_reply_queue {
 
 struct pending_source {
     struct pending_progress progress;
-    uint64_t lost; /* the highest LSN that was reported as committed while the AOF was lost */
+    uint64_t lost;   /* the highest LSN that was reported as committed while the AOF was lost */
+    uint64_t newest; /* lsn_later of all replies that have been held */
     struct pending_reply_queue queues[2]; /* per level */
 };
 
@@ -81,6 +82,13 @@ static inline bool pending_replies_must_hold(const struct pending_replies *pendi
                                              uint64_t lsn) {
     return lsn != 0 && (lsn > pending->from[from].progress.committed[lsn & LSN_IS_REPLICATED] ||
                         pending_replies_has_failed(pending, from, lsn));
+}
+
+/* An LSN that covers all held replies of shard `from`; 0 if it has reported that their effects are stored. */
+static inline uint64_t pending_replies_find_unstored(const struct pending_replies *pending, unsigned from) {
+    const struct pending_source *source = &pending->from[from];
+    return (source->newest & ~(uint64_t)LSN_IS_REPLICATED) > source->progress.committed[0] ? source->newest
+                                                                                           : 0;
 }
 
 /* Holds a reply until shard `from` has committed its LSN, which has not failed. Copies the entry. */
