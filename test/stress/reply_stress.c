@@ -6,9 +6,11 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "net/conn.h"
+#include "shards/request/commit/commit.h"
 #include "shards/request/commit/pending_replies.h"
 #include "shards/request/inflight/reply.h"
 #include "shards/runtime/inbox.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/runtime/shard_conn.h"
 #include "test/stress/stress.h"
@@ -162,6 +164,10 @@ static bool reply_holds(unsigned reports_early) {
     struct pending_replies pending = {0};
     run->shard->pending_replies = &pending;
     pending_replies_init(run->shard->pending_replies, OWNERS);
+    struct commit no_progress = {0}; /* the coordinator learns of progress only from the notifications */
+    struct shard owner = {.commit = &no_progress};
+    struct server server = {.shards = (struct shard *[OWNERS]){&owner, &owner, &owner}};
+    run->shard->server = &server;
     run->conn = mem_zalloc(sizeof(struct shard_conn));
     run->conn->host = &host;
     host.ctx = run->shard;

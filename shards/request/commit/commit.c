@@ -21,7 +21,7 @@
  *   the key's shard                                                       the coordinator
  *   commit_end ------------------------ reply, LSN 10 ------------------> holds it (pending_replies.h)
  *   AOF, replicas: commit_set_limit(11)
- *     `-> committed = 11 -------------- commit_notice ------------------> releases the replies up to 11
+ *     `-> committed = 11 ------------------ notice ---------------------> releases the replies up to 11
  *
  * Levels. The low bit of a reply's LSN says how far the effect must get. So effects use only even numbers, and under
  * min-replicas-to-ack the SET above would wait for 11 instead of 10.
@@ -47,13 +47,19 @@
  *       can make a read wait unnecessarily, but never makes it skip a required wait.
  *   I4  `abandoned` is stored before `committed` passes it, and loaded after. Otherwise a coordinator could see an
  *       abandoned LSN as committed and acknowledge it.
- *   I5  committed[1] <= committed[0]: an effect counts as replicated only once it is stored. */
+ *   I5  committed[1] <= committed[0]: an effect counts as replicated only once it is stored.
+ *   I6  A shard has one notice, which carries no data: its handler reads the progress of the shards that it waits for.
+ *       A message per rise and coordinator would grow with the square of the shards. The losing interleaving: the
+ *       handler reads `committed`, the owner raises it and sees has_notice still set, and the handler clears that. So
+ *       each side writes first, and reads after a fence. */
 #include "shards/request/commit/commit.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/visit.h"
+#include "shards/runtime/yield.h"
 
 void commit_init(struct commit *commit, unsigned shard_count, const atomic_bool *is_aof_lost) {
     commit->is_aof_lost = is_aof_lost;
@@ -93,14 +99,6 @@ uint64_t commit_reserve(struct shard *shard, bool is_part) {
 
 /* ---- committing ---- */
 
-/* Tells a shard how far shard `from` has committed. The receiver releases the replies that it holds for `from`, and
- * checks whether one of its own commit groups has committed meanwhile. */
-struct commit_notice {
-    struct message message;
-    unsigned from;
-    struct pending_progress progress;
-};
-
 static struct pending_progress load_progress(const struct commit *commit) {
     struct pending_progress progress;
     for (unsigned level = 0; level < 2; level++)
@@ -122,25 +120,67 @@ void commit_poll(struct shard *shard, unsigned from) {
 
 static void update_commit_state(struct shard *shard, struct shard_set *notify);
 
-static void on_notice(struct shard *shard, struct message *message) {
-    struct commit_notice *notice = CONTAINER_OF(message, struct commit_notice, message);
-    pending_replies_commit(shard, notice->from, &notice->progress, is_aof_lost(shard));
-    mem_free(notice);
+/* Releases the replies that other shards have committed, and checks this shard's commit groups. */
+static void on_notice(struct shard *shard, [[maybe_unused]] struct message *message) {
+    struct shard *const *shards = shard->server->shards;
+    atomic_store_explicit(&shard->commit->has_notice, false, memory_order_release);
+    atomic_thread_fence(memory_order_seq_cst); /* I6 */
+    YIELD_POINT();
+    struct shard_set sources = shard->pending_replies->awaited;
+    /* Replies that are still on their way must fail too. */
+    for (unsigned from = 0; UNLIKELY(is_aof_lost(shard)) && from < shard->server->shard_count; from++)
+        shard_set_add(&sources, from);
+    shard_set_remove(&sources, shard->index);
+    SHARD_SET_FOR_EACH (from, &sources)
+        prefetch_line(shards[from]->commit->committed);
+    SHARD_SET_FOR_EACH (from, &sources) {
+        struct pending_progress progress = load_progress(shards[from]->commit);
+        pending_replies_commit(shard, from, &progress, is_aof_lost(shard));
+    }
     update_commit_state(shard, &(struct shard_set){{0}});
 }
 
-static void send_notices(struct shard *shard, const struct shard_set *targets,
-                         const struct pending_progress *progress) {
-    SHARD_SET_FOR_EACH (to, targets) {
-        if (to == shard->index)
-            continue;
-        struct commit_notice *notice = mem_alloc_uncounted(sizeof *notice);
-        *notice =
-            (struct commit_notice){.message = {.run = on_notice, .run_while_busy = shard_run_while_busy},
-                                   .from = shard->index,
-                                   .progress = *progress};
-        shard_send(shard, to, &notice->message);
+/* Sends shard `to` its notice, unless that is on its way (I6). */
+static void send_notice(struct shard *shard, unsigned to) {
+    struct commit *target = shard->server->shards[to]->commit;
+    YIELD_POINT();
+    if (atomic_load_explicit(&target->has_notice, memory_order_relaxed) ||
+        atomic_exchange_explicit(&target->has_notice, true, memory_order_acquire)) {
+        shard_set_add(&shard->outbox.to_notify,
+                      to); /* its sender may run a slow command before it wakes `to` */
+        return;
     }
+    YIELD_POINT();
+    target->notice = (struct message){.run = on_notice, .run_while_busy = shard_run_while_busy};
+    shard_send(shard, to, &target->notice);
+}
+
+static void send_notices(struct shard *shard, struct shard_set *targets) {
+    shard_set_remove(targets, shard->index);
+    if (shard_set_is_empty(targets))
+        return;
+    atomic_thread_fence(memory_order_seq_cst); /* I6 */
+    SHARD_SET_FOR_EACH (to, targets)
+        prefetch_line(&shard->server->shards[to]->commit->has_notice);
+    SHARD_SET_FOR_EACH (to, targets)
+        send_notice(shard, to);
+}
+
+/* Only a coordinator's own thread can send its replies, so a visit would end in a wake-up anyway. Meanwhile the
+ * visitor would keep all the other coordinators of a large commit group waiting. */
+static void wake_coordinators(struct shard *shard, const struct shard_set *coordinators) {
+    SHARD_SET_FOR_EACH (to, coordinators) {
+        struct shard *target = shard->server->shards[to];
+        if (!atomic_load_explicit(&target->is_waking, memory_order_relaxed))
+            visit_wake(shard, target);
+    }
+}
+
+void commit_catch_up(struct shard *shard, unsigned from, uint64_t lsn) {
+    if (from == shard->index)
+        return;
+    if (lsn <= load_progress(shard->server->shards[from]->commit).committed[lsn & LSN_IS_REPLICATED])
+        send_notice(shard, shard->index);
 }
 
 /* Raises committed[level] to `limit`, and adds the coordinators that wait at this level to `notify` (I2). */
@@ -167,14 +207,17 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     const uint64_t *limits = commit->limits;
     uint64_t stored =
         commit_queue_limit(&commit->groups, MIN_OF(limits[COMMIT_AOF], limits[COMMIT_STREAMS]), notify);
-    advance(shard, 0, stored, notify);
+    struct shard_set waiting = {{0}};
+    advance(shard, 0, stored, &waiting);
     commit_raise(&stored, atomic_load_explicit(&commit->committed[0], memory_order_relaxed));
     commit->stored_limit = stored;
-    advance(shard, LSN_IS_REPLICATED, MIN_OF(stored, commit_replicated_limit(commit)), notify);
+    advance(shard, LSN_IS_REPLICATED, MIN_OF(stored, commit_replicated_limit(commit)), &waiting);
     if (commit->is_quiet)
         return;
     struct pending_progress progress = load_progress(commit);
-    send_notices(shard, notify, &progress);
+    shard_set_add_all(notify, &waiting);
+    send_notices(shard, notify);
+    wake_coordinators(shard, &waiting);
     pending_replies_commit(shard, shard->index, &progress, is_aof_lost(shard));
 }
 

@@ -17,6 +17,7 @@
 #include "shards/request/commit/commit_group.h"
 #include "shards/request/commit/last_writes.h"
 #include "shards/request/commit/pending_replies.h"
+#include "shards/runtime/message.h"
 #include "shards/runtime/request.h"
 
 #include <stdatomic.h>
@@ -51,6 +52,9 @@ struct commit {
     /* Coordinators read these fields from their own threads (I4). */
     alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t committed[2];
     atomic_uint_fast64_t abandoned; /* up to this LSN, replies that wait for replicas become errors */
+
+    alignas(CACHE_LINE_BYTES) atomic_bool has_notice; /* whoever sets it sends `notice` (I6) */
+    struct message notice;
 
     alignas(CACHE_LINE_BYTES) uint64_t lsn; /* for the next effect (I1) */
     bool is_lsn_used;                       /* an effect has `lsn`, so the next cut advances it */
@@ -190,3 +194,7 @@ bool commit_is_stored(const struct shard *shard, unsigned from, uint64_t lsn);
 
 /* Makes shard `from` send a notice to this one when commit_is_stored has become true. */
 void commit_request_notice(struct shard *shard, unsigned from, uint64_t lsn);
+
+/* On a coordinator that has begun to wait for shard `from`, by holding a reply with this LSN. The notice for that LSN
+ * may have overtaken the reply, and is then repeated. */
+void commit_catch_up(struct shard *shard, unsigned from, uint64_t lsn);

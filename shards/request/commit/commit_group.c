@@ -87,6 +87,9 @@ static void commit(struct commit_group *ready, struct shard_set *notify) {
     while (ready) {
         struct commit_group *group = ready;
         ready = group->next_ready;
+        for (unsigned i = 0; i < group->member_count;
+             i++) /* groups that share shards commit one after another */
+            prefetch_write(&group->members[i].successor);
         for (unsigned i = 0; i < group->member_count; i++) {
             YIELD_POINT();
             struct commit_group *successor =

@@ -47,7 +47,7 @@ ATTR_NOINLINE static void pending_replies_grow(struct pending_reply_queue *q) {
     q->cap = cap;
 }
 
-void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry) {
+bool pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry) {
     struct pending_reply_queue *q = &pending->from[from].queues[entry->lsn & LSN_IS_REPLICATED];
     if (q->tail - q->head == q->cap)
         pending_replies_grow(q);
@@ -55,6 +55,9 @@ void pending_replies_add(struct pending_replies *pending, unsigned from, const s
     pending->from[from].newest = lsn_later(entry->lsn, pending->from[from].newest);
     pending->count += entry->count;
     entry->conn->in_flight++;
+    bool was_awaited = shard_set_has(&pending->awaited, from);
+    shard_set_add(&pending->awaited, from);
+    return !was_awaited;
 }
 
 bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint64_t lsn, struct conn *conn,
@@ -129,6 +132,8 @@ void pending_replies_commit(struct shard *shard, unsigned from, const struct pen
             end++;
         release_replies(shard, source, level, end, is_lost ? aof_error : NULL);
     }
+    if (source->queues[0].head == source->queues[0].tail && source->queues[1].head == source->queues[1].tail)
+        shard_set_remove(&shard->pending_replies->awaited, from);
 }
 
 void pending_replies_fail_all(struct shard *shard) {

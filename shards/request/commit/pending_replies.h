@@ -13,6 +13,7 @@
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
 #include "core/base/min_max.h"
+#include "core/base/shard_set.h"
 
 #include <stddef.h>
 #include <stdint.h>
@@ -60,6 +61,7 @@ struct pending_source {
 struct pending_replies {
     struct pending_source *from; /* per shard */
     uint64_t count;              /* see pending_replies_count */
+    struct shard_set awaited;    /* includes every shard for which a reply is held */
 };
 
 void pending_replies_init(struct pending_replies *pending, unsigned shard_count);
@@ -91,8 +93,9 @@ static inline uint64_t pending_replies_find_unstored(const struct pending_replie
                                                                                            : 0;
 }
 
-/* Holds a reply until shard `from` has committed its LSN, which has not failed. Copies the entry. */
-void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
+/* Holds a reply until shard `from` has committed its LSN, which has not failed. Copies the entry. Returns true
+ * if that shard was not awaited, in which case the caller must call commit_catch_up. */
+bool pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
 
 /* Holds one more reply of a pipeline cheaply, by copying it into the position of the connection's previous reply. That
  * works if the previous reply was the last to be held and has the same LSN of shard `from`; otherwise the function

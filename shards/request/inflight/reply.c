@@ -5,6 +5,7 @@
 #include "shards/request/inflight/reply.h"
 
 #include "core/base/min_max.h"
+#include "shards/request/commit/commit.h"
 #include "shards/request/commit/pending_replies.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/waiting/cold_budget.h"
@@ -31,10 +32,10 @@ void reply_group_end(const struct reply_group *group) {
 /* Makes the reply in `position` wait for `source` (I3 of reply.h). */
 static inline void reply_hold(struct shard *shard, struct conn *conn, uint64_t position, size_t bytes,
                               struct reply_source source) {
-    pending_replies_add(
-        shard->pending_replies, source.from,
-        &(struct pending_reply){
-            .lsn = source.lsn, .conn = conn, .position = position, .reply_bytes = bytes, .count = 1});
+    struct pending_reply entry = {
+        .lsn = source.lsn, .conn = conn, .position = position, .reply_bytes = bytes, .count = 1};
+    if (pending_replies_add(shard->pending_replies, source.from, &entry))
+        commit_catch_up(shard, source.from, source.lsn);
 }
 
 void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t position, struct bytes reply,
