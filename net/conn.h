@@ -66,13 +66,13 @@ enum { CONN_SHORT_PIPELINE_BYTES = 16 << 10 };
 /* All input of a connection that is waiting when parsing begins or resumes. */
 struct conn_pipeline {
     uint64_t commands_before; /* conn->activity.commands at its beginning */
+    size_t bytes;             /* the size of the input */
     struct bytes unparsed;    /* the input after the current window */
     bool is_short;            /* the host may clear this */
 
     /* The host's fields, initially zero. */
     bool is_rest;        /* this is a later part of a long or slow pipeline */
     bool may_spread;     /* the pipeline is short, and may need another shard from the current window on */
-    bool uses_clock;     /* a command with a key in the current window may read the clock */
     int64_t excess_work; /* how slow the pipeline has been (shards/runtime/turn.h) */
 };
 
@@ -518,6 +518,23 @@ static inline bool conn_is_in_short_pipeline(const struct conn *conn) {
     return conn->is_reading && pipeline != NULL && pipeline->is_short &&
            conn->activity.commands != pipeline->commands_before;
 }
+
+/* An *input offset* counts the bytes that a connection has received. This is the one after a command of the pipeline
+ * that is being read. */
+static inline uint64_t conn_input_offset_after(const struct conn *conn, const struct conn_request *request) {
+    return conn->activity.net_in_bytes - conn->input.deferred.len -
+           (conn->host->window.pipeline->bytes - request->end);
+}
+
+/* The input offset up to which commands have been accepted, while the connection is not being read. It includes the
+ * large arguments of the next command. */
+static inline uint64_t conn_input_offset(const struct conn *conn) {
+    return conn->activity.net_in_bytes - (conn->input.query.len - conn->input.query_start);
+}
+
+/* Accepts the buffered commands up to an input offset without offering them again. The host must have refused the
+ * first, which has no large argument. Any holder of the shard's baton may call it. */
+void conn_skip_input(struct conn *conn, uint64_t offset);
 
 /* Drops `count` in_flight references. May free the connection. */
 void conn_release(struct conn *conn, uint32_t count);

@@ -258,6 +258,7 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
     struct conn_window *w = &conn->host->window;
     struct conn_pipeline *outer = w->pipeline; /* I3: a command may run the event loop */
     w->pipeline = &(struct conn_pipeline){.commands_before = conn->activity.commands,
+                                          .bytes = data.len,
                                           .is_short = data.len <= CONN_SHORT_PIPELINE_BYTES};
     size_t used = conn_read_windows(conn, data);
     w->pipeline = outer;
@@ -464,6 +465,12 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
     if (UNLIKELY(conn->input.short_reads != 0))
         conn_plan_receive(conn);
     conn_end_reading(conn);
+}
+
+void conn_skip_input(struct conn *conn, uint64_t offset) {
+    must(conn->is_blocked && !conn->is_reading && conn->input.large_args == NULL);
+    conn->input.query_start += offset - conn_input_offset(conn);
+    must(conn->input.query_start <= conn->input.query.len);
 }
 
 void conn_resume(struct conn *conn) {

@@ -49,7 +49,8 @@ struct lent_key {
     bool is_copy;     /* `entry` is a copy of a cold value, whose stub has stayed in the table */
     bool is_unread;   /* the owner has lent the stub, and left the value to cold_read_lent */
     struct lent_uses uses;
-    bool is_ready; /* the owner must serve blocked clients once the key is returned */
+    bool is_ready;    /* the owner must serve blocked clients once the key is returned */
+    bool has_waiters; /* a client is blocked on the key; set only for a request with several commands */
 };
 
 /* A key that has joined a set after its command has begun. */

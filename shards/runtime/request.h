@@ -44,6 +44,7 @@ enum request_flag {
     REQUEST_IS_REPEATED = 1 << 11,  /* a write step after the first (route_write_steps.h) */
     REQUEST_LEAVES_READY =
         1 << 12, /* clients with several keys are left to a serving transaction (txn_serve.h) */
+    REQUEST_IS_UNCOUNTED = 1 << 13, /* no client has sent this EXEC, so it is no call (txn_pipeline.h) */
     REQUEST_IS_PIPELINED = 1 << 14, /* earlier commands may yet cause events; see event_order.h */
     REQUEST_IS_TIMED = 1 << 15,     /* the request is charged to its connection's turn; see turn.h */
 };

@@ -20,18 +20,30 @@ enum { ROUTE_TO_SEVERAL = -1, ROUTE_TO_NONE = -2 };
 enum route_hazard {
     ROUTE_EMITS_EVENTS, /* keyspace events; recorded only if there are subscribers */
     ROUTE_LOGS_DENIALS, /* entries of ACL LOG, as a script can add */
-    ROUTE_READS_CLOCK,
+    ROUTE_WATCHES,      /* a WATCH, which an unwatch message could overtake */
     ROUTE_MAY_BE_LOST, /* a write that a crash can undo; later ones do not wait, but are chained (outbox.h) */
     ROUTE_HAZARD_COUNT,
+};
+
+/* Commands in a connection's input that must run together although one of them waits (route/route_stretch.h). */
+struct shard_conn_stretch {
+    uint64_t first_offset,
+        last_offset;       /* the input offsets after its first and last command; 0: there is none */
+    bool has_few_commands; /* the pipeline is exempt from being cut (I7 of turn.h) */
+    bool is_last_late;     /* the last command has its place only when it has run */
+    bool needs_solo;       /* it has failed to run as a transaction */
 };
 
 /* What the router remembers of a connection's earlier commands, so that later ones do not overtake them
  * (shards/frontend/route/route.c). Positions are those of conn->order. */
 struct shard_conn_route {
-    uint64_t iteration;    /* the last event loop iteration in which its commands had to go into batches */
-    int destination;       /* the shard that the commands of `iteration` went to */
-    uint16_t last_writer;  /* a shard that the last write went to */
-    bool has_had_audience; /* one of its commands has had to wait for the intake (audience.h) */
+    uint64_t iteration;      /* the last event loop iteration in which its commands had to go into batches */
+    int destination;         /* the shard that the commands of `iteration` went to */
+    uint16_t last_writer;    /* a shard that the last write went to */
+    bool looks_ahead;        /* short pipelines are always looked through (route_stretch.h) */
+    uint16_t later_kinds;    /* what was found in their later windows (prefetch.h) */
+    uint64_t searched_bytes; /* the input offset up to which that has been done */
+    struct shard_conn_stretch stretch;
     /* If this equals conn->wait_position, it is enough that the last command before that position has run. Its reply
      * may still be held until its effects are committed. */
     uint64_t run_wait_position;
@@ -72,6 +84,8 @@ struct shard_conn {
     struct intake_conn *intake;          /* a debt, or a wait for other shards (waiting/intake.h) */
     struct repl_link *repl_link;         /* set by REPLCONF, SYNC and PSYNC (replication/replication.h) */
     struct blocking_conn *blocking;      /* set by blocking commands (blocking/blocking_conn.h) */
+    struct solo *solo;                   /* the solo that it has or waits for (route/solo.h) */
+    struct reply_taker *reply_taker;     /* takes the next reply from another shard (inflight/reply.h) */
     /* The connection's use of the budget (waiting/cold_budget.h). Any shard may set it, once. */
     _Atomic(struct cold_client *) cold_client;
 

@@ -39,7 +39,8 @@ enum {
     CHEAP_PART_KEYS = 4,       /* an MGET of this many keys takes about TURN_REQUEST_WORK */
     ALLOWANCES_PER_SLICE = 32, /* I6 */
     SLOW_PIPELINE_SLICES = 3,
-    OVERRUN_SLICES = 4, /* see has_overrun */
+    OVERLONG_PIPELINE_SLICES = 1000, /* I7 */
+    OVERRUN_SLICES = 4,              /* see has_overrun */
 };
 
 void turn_init(struct shard *shard) {
@@ -79,6 +80,31 @@ bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_
 int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks) {
     double fitting = (double)amount * (double)slice_work(shard) / (double)(work_of(&shard->turns, ticks) + 1);
     return (int64_t)MIN_OF(fitting, (double)INT32_MAX);
+}
+
+static inline int64_t excess_of(const struct shard *shard, int64_t work) {
+    return CLAMP(work - allowance_work(shard), 0, slice_work(shard));
+}
+
+int64_t turn_excess_work(const struct shard *shard, uint64_t ticks) {
+    return excess_of(shard, work_of(&shard->turns, ticks));
+}
+
+bool turn_is_slow(const struct shard *shard, int64_t excess_work) {
+    return excess_work >= SLOW_PIPELINE_SLICES * slice_work(shard);
+}
+
+bool turn_is_overlong(const struct shard *shard, uint64_t ticks) {
+    return work_of(&shard->turns, ticks) >= OVERLONG_PIPELINE_SLICES * slice_work(shard);
+}
+
+void turn_note_slow(struct shard *shard, struct turn_account *account) {
+    account->is_cut = true;
+    shard->engine.counters[COUNTER_interrupted_pipelines]++;
+}
+
+void turn_note_ticks(const struct shard *shard, struct conn *conn, uint64_t ticks) {
+    shard_conn_of(conn)->turn.excess_work += turn_excess_work(shard, ticks);
 }
 
 /* ---- owners ---- */
@@ -147,8 +173,8 @@ static inline void note_excess(const struct shard *shard, const struct conn *con
     struct conn_pipeline *pipeline = conn->host->window.pipeline;
     if (LIKELY(work <= allowance_work(shard)) || pipeline == NULL)
         return;
-    pipeline->excess_work += MIN_OF(work - allowance_work(shard), slice_work(shard));
-    if (pipeline->excess_work >= SLOW_PIPELINE_SLICES * slice_work(shard) && shard->turns.extra_commands <= 0)
+    pipeline->excess_work += excess_of(shard, work);
+    if (turn_is_slow(shard, pipeline->excess_work) && shard->turns.extra_commands <= 0)
         pipeline->is_short = false;
 }
 
@@ -158,6 +184,8 @@ ATTR_LINK_INLINE bool turn_may_continue(struct shard *shard, struct conn *conn) 
     turns->charged_ticks = shard->ticks;
     bool has_budget = budget_spend(&turns->budget, work);
     note_excess(shard, conn, work);
+    if (UNLIKELY(work > allowance_work(shard)))
+        shard_conn_of(conn)->turn.excess_work += excess_of(shard, work);
     return turns->extra_commands-- > 0 || (has_budget && !turn_awaits_owner(shard, conn)) ||
            conn_is_in_short_pipeline(conn);
 }
@@ -332,6 +360,7 @@ static void learn(const struct shard *shard, struct conn *conn, unsigned command
     int64_t work = work_of(&shard->turns, ticks);
     uint16_t *estimate = estimate_of(conn, command_id), *usual = usual_of(conn, command_id);
     *estimate = moving_average(expected_work(shard, *estimate), work);
+    shard_conn_of(conn)->turn.excess_work += excess_of(shard, work);
     int64_t before = (int64_t)*usual * ESTIMATE_UNIT_WORK;
     *usual = moving_average(before, MIN_OF(work, ESTIMATE_WEIGHT * (before + allowance_work(shard))));
 }

@@ -18,7 +18,8 @@
  *   I6  A short pipeline (conn.h) that has begun is exempt from I1 and I2 until it proves *slow*: its commands have
  *       taken three slices more than their allowance, a 32nd of a slice each. One command counts for at most one
  *       slice, so a preempted thread does not make a pipeline slow. The rest of a long or slow one is not exempt.
- *   I7  A pipeline of fewer than CONN_WINDOW commands is exempt, however slow it is.
+ *   I7  A pipeline of fewer than CONN_WINDOW commands is exempt, however slow it is. Only if all clients or all its
+ *       keys wait for it (route_stretch.h), it is cut after a thousand slices.
  *
  * So however many connections have a backlog, a new command is behind one slice on its own shard, and one slice from
  * each sender on its owner. Each of these may be longer by one command or one short pipeline.
@@ -56,8 +57,9 @@ struct turn_account {
     /* The estimated work of the connection's commands in batches that have not returned. Unless it is 0, it holds one
      * in_flight reference. */
     int64_t work_in_flight;
-    int64_t txn_work; /* the estimated work of cross-shard transactions since the last wait for them */
-    uint64_t ticket;  /* the connection's order of arrival in the queue */
+    int64_t txn_work;    /* the estimated work of cross-shard transactions since the last wait for them */
+    int64_t excess_work; /* the measured work beyond the allowances (I6) since turn_reset_excess */
+    uint64_t ticket;     /* the connection's order of arrival in the queue */
     /* Recent durations, by a hash of the command; 0: unknown. */
     uint16_t estimates[TURN_ESTIMATE_KINDS][TURN_ESTIMATES];
 };
@@ -98,7 +100,27 @@ bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_
  * most INT32_MAX. Any holder of the baton may call it. */
 int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks);
 
+/* For a pipeline that runs outside a turn: what a command of this duration adds to its excess, and whether a sum of
+ * those makes it slow (I6). Any holder of the baton may call these. */
+int64_t turn_excess_work(const struct shard *shard, uint64_t ticks);
+bool turn_is_slow(const struct shard *shard, int64_t excess_work);
+
+/* True if such a pipeline must be cut after this time, however few its commands are (I7). For the baton holder. */
+bool turn_is_overlong(const struct shard *shard, uint64_t ticks);
+
 /* ---- clients ---- */
+
+/* Like turn_is_slow, for the commands that have been measured since turn_reset_excess. For the baton holder. */
+static inline bool turn_has_proved_slow(const struct shard *shard, const struct turn_account *account) {
+    return turn_is_slow(shard, account->excess_work);
+}
+
+static inline void turn_reset_excess(struct turn_account *account) {
+    account->excess_work = 0;
+}
+
+/* Call when a pipeline outside a turn has been cut. Its rest does not count as short. For the baton holder. */
+void turn_note_slow(struct shard *shard, struct turn_account *account);
 
 /* Call when the rest of a pipeline must stay in the input. That of a long or slow one does not count as short (I6). */
 static inline void turn_note_refusal(struct turn_account *account, const struct conn_pipeline *pipeline) {
@@ -176,6 +198,9 @@ bool turn_take_txn_limit(const struct shard *shard, struct conn *conn);
 /* Improves an estimate with the time that a request has taken outside a batch. Ignores a request without
  * REQUEST_IS_TIMED, or from another shard. */
 void turn_learn(const struct shard *shard, const struct request *request, uint64_t ticks);
+
+/* Adds the time that a command of the connection has taken to turn_account.excess_work, without learning from it. */
+void turn_note_ticks(const struct shard *shard, struct conn *conn, uint64_t ticks);
 
 /* Count a batch that is being pushed, and one that has returned. turn_note_returned drops the batch's references to
  * connections, which may free them. */

@@ -5,7 +5,7 @@
     python3 test/compat/race_long_run.py --seed 4711 --shards 2 --backend epoll --programs 1      # repeat a failure
 
 The shard counts and backends take turns. A failure is shrunk and printed with its seed; the exit status is then 1.
-Programs with the known fault of has_divided_pipeline are left out. With Redis as --server, the run tests the method itself, and must find nothing.
+With Redis as --server, the run tests the method itself, and must find nothing.
 """
 
 import argparse
@@ -18,7 +18,6 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from race_program import generate, has_divided_pipeline
 from race_verdict import COMMON, Judge
 from support.matrix import BACKENDS
 from support.reference import find_peer
@@ -61,7 +60,7 @@ def main():
         with Judge(options.server, options.redis, shards, backend, options.shrink_seconds, options.common) as judge:
             while judge.counts["programs"] < PROGRAMS_PER_TURN and may_continue(judge.counts["programs"]):
                 seed = next(seeds)
-                if not has_divided_pipeline(generate(seed)) and (report := judge.run_seed(seed)):
+                if report := judge.run_seed(seed):
                     counts.update(failures=1)
                     print(f"\nFAILED after {time.monotonic() - started:.0f} s: {report}\n", flush=True)
         counts.update(judge.counts)

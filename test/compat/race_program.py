@@ -292,16 +292,6 @@ class Generator:
         return program
 
 
-def has_divided_pipeline(program):
-    """True if Basalt is known to let other clients into one of the pipelines: see "Order between clients" in COMPATIBILITY.md."""
-    for action in program.actions:
-        words = {word for unit in action.units for line in unit for word in line.split()}
-        reads_clock = "TIME" in words and any("EXPIRE" in word or word.startswith("X") or word in {"PX", "EX"} for word in words)
-        if len(action.units) > 1 and (reads_clock or words & {"FCALL", "WATCH", "GETNAME", "PUBSUB"}):
-            return True
-    return False
-
-
 def generate(seed):
     return Generator(seed).program()
 

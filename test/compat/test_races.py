@@ -14,8 +14,6 @@ from race_program import (
     Fault,
     Kind,
     Program,
-    generate,
-    has_divided_pipeline,
     orders,
     possible,
 )
@@ -29,13 +27,11 @@ PROGRAMS = FAULT_EVERY * len(Fault) // 2  # so two configurations in a row have 
 def test_no_outcome_is_common_that_is_rare_on_redis(live_reference, new_server, shards, backend, first_seed):
     with Judge(new_server(start=False).program, live_reference.program, shards, backend) as judge:
         for seed in range(first_seed, first_seed + PROGRAMS):
-            if not has_divided_pipeline(generate(seed)) and (report := judge.run_seed(seed)):
+            if report := judge.run_seed(seed):
                 pytest.fail(report, pytrace=False)
 
 
-@pytest.mark.xfail(strict=True, reason="known fault: a function divides its pipeline")
 def test_no_client_gets_into_a_pipeline_with_a_function(live_reference, new_server):
-    """Once this passes, delete has_divided_pipeline."""
     with Judge(new_server(start=False).program, live_reference.program, 2, "io_uring") as judge:
         assert not judge.run_seed(2)
 

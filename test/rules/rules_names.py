@@ -134,7 +134,7 @@ RESTRICTIONS = [
         r"shards/execute/blocking/blocked_client\.c",  # the arguments of a command count while it is blocked
         r"core/io/io(_reaped|_uring_bounded)?\.c",  # data in transit
         r"net/(conn|conn_memory|out_queue|reply_order)\.c",  # a client's buffers count only while it holds them
-        TRANSIT_CODE,  # requests and replies in transit
+        TRANSIT_CODE, r"shards/frontend/route/(solo|route_stretch_txn)\.c",  # requests and replies in transit
         # the messages that a request causes
         r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking|tracking_send|receipt|embargo|event_order)|request/stats/monitor|execute/txn/(multi|watch))\.c",
         r"shards/[\w/]+/(cmd_\w+|acl_update|client_filter|definitions|migrate_dump)\.c",  # the input of a command that waits for other shards or nodes

@@ -13,10 +13,12 @@ enum {
     STEPS_MAX = 6000000,
 };
 
-#define INCREMENT_SCRIPT "return(redis.call('incr',KEYS[1]))"
+#define INCREMENT_SCRIPT  "return(redis.call('incr',KEYS[1]))"
+#define UNDECLARED_SCRIPT "return(redis.call('incr',ARGV[1]))"
 
 struct pipeline {
     unsigned count, scripts;
+    enum { NO_WAITS, SCRIPT_WAITS, ANY_WAITS, WAIT_KINDS } waits; /* which commands it may have that wait */
     struct increment {
         unsigned counter;
         unsigned reply; /* the index of its reply */
@@ -33,23 +35,35 @@ static void add_filler(struct client *c, const struct pipeline *pipeline) {
     static const char *const keyless[] = {
         "PING",   "ECHO x",     "SELECT 0",       "PUBLISH c x",
         "DBSIZE", "SWAPDB 1 2", "CLIENT GETNAME", "CLIENT SETINFO LIB-NAME x"};
+    static const char *const waiting[] = {
+        "TIME",         "CLIENT SETNAME x", "CONFIG GET hz", "PUBSUB NUMSUB c",
+        "KEYS nothing", "RANDOMKEY",        "SLOWLOG LEN",   "UNWATCH"};
     unsigned counter = client_pick(c, HARNESS_KEYS);
     const char *a = tag_of(c, counter), *b = tag_of(c, counter + 1);
-    switch (client_pick(c, 6)) {
+    if (pipeline->waits == SCRIPT_WAITS) { /* only what a transaction can have */
+        client_command(c, client_pick(c, 2) ? "TIME" : "PUBLISH c x");
+        return;
+    }
+    switch (client_pick(c, pipeline->waits == ANY_WAITS ? 7 : 4)) {
     case 0: client_command(c, "MGET n%s n%s", a, b); break;
     case 1: client_command(c, "DEL x%s x%s", a, b); break;
     case 2:
         client_command(c, "RENAME n%s x%s", a, b);
         client_command(c, "RENAME x%s n%s", b, a);
         break;
-    case 3: client_command(c, pipeline->scripts == 0 ? "TIME" : "PING"); break; /* a script reads the clock */
-    default: client_command(c, "%s", keyless[client_pick(c, COUNT_OF(keyless))]); break;
+    case 3: client_command(c, "%s", keyless[client_pick(c, COUNT_OF(keyless))]); break;
+    case 4:
+        client_command(c, "WATCH unchanged%s", a);
+        client_command(c, "RPUSH list%s x", a);
+        client_command(c, "BLPOP list%s list%s 0", b, a);
+        break;
+    default: client_command(c, "%s", waiting[client_pick(c, COUNT_OF(waiting))]); break;
     }
 }
 
 static void add_increment(struct client *c, struct pipeline *pipeline, unsigned counter, bool is_plain) {
     unsigned way = is_plain ? 0 : client_pick(c, 8);
-    bool is_exec = way == 1;
+    bool is_exec = way == 1 && pipeline->waits != SCRIPT_WAITS;
     if (is_exec) {
         client_command(c, "MULTI");
         client_command(c, "INCR n%s", tag_of(c, counter));
@@ -58,6 +72,8 @@ static void add_increment(struct client *c, struct pipeline *pipeline, unsigned 
     } else if (way == 2 && pipeline->scripts < SCRIPTS_MAX) {
         pipeline->scripts++;
         client_command(c, "EVAL " INCREMENT_SCRIPT " 1 n%s", tag_of(c, counter));
+    } else if (way == 3 && pipeline->waits != NO_WAITS) {
+        client_command(c, "EVAL " UNDECLARED_SCRIPT " 0 n%s", tag_of(c, counter));
     } else {
         client_command(c, "INCR n%s", tag_of(c, counter));
     }
@@ -66,12 +82,13 @@ static void add_increment(struct client *c, struct pipeline *pipeline, unsigned 
 
 static void pipelines_connect(struct client *c) {
     client_command(c, "SCRIPT LOAD " INCREMENT_SCRIPT);
-    client_command(c, "PUBLISH c x"); /* see audience_look_ahead */
+    client_command(c, "PUBLISH c x"); /* see route_stretch_look_ahead */
 }
 
 static void pipelines_request(struct client *c) {
     struct pipeline *pipeline = c->own;
     pipeline->count = pipeline->scripts = 0;
+    pipeline->waits = client_pick(c, WAIT_KINDS);
     unsigned passes = 1 + client_pick(c, client_pick(c, 2) ? 2 : PASSES_MAX);
     unsigned first = client_pick(c, HARNESS_KEYS);
     bool is_plain = client_pick(c, 3) == 0, is_grouped = client_pick(c, 2);

@@ -181,6 +181,8 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     w->counted_bytes = blocked_client_bytes(w);
     conn->feature_bytes += w->counted_bytes;
     conn_mark_blocked(conn, w->request.to.position);
+    if (UNLIKELY(shard_conn_of(conn)->solo != NULL)) /* the shard's own thread ends it */
+        atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
     if (conn->host->on_memory_change != NULL)
         conn_schedule_flush(conn); /* the flush applies maxmemory-clients */
     /* While the connection is being read, the reply position is not open yet, so the wait cannot end here. If the peer

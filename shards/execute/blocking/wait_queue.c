@@ -149,6 +149,10 @@ void wait_queue_note_ready(void *ctx, int db, struct bytes name, uint64_t hash) 
         note_event(shard, key);
 }
 
+bool wait_queue_has_key(struct wait_queue *queue, int db, struct bytes name, uint64_t hash) {
+    return find_key(queue, db, name, hash) != NULL;
+}
+
 void wait_queue_note_replaced(struct shard *shard, int db) {
     struct link *head = link_groups_find(&shard->wait_queue->keys_by_db, (uint64_t)db);
     if (head == NULL)

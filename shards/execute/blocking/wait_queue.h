@@ -67,6 +67,9 @@ static inline struct blocked_client *wait_queue_take_newly_blocked(struct wait_q
 /* engine_ops.on_ready: marks the key ready if a client is blocked on it. `ctx` is the shard. */
 void wait_queue_note_ready(void *ctx, int db, struct bytes key, uint64_t hash);
 
+/* True if a client is blocked on the key. */
+bool wait_queue_has_key(struct wait_queue *queue, int db, struct bytes name, uint64_t hash);
+
 /* Marks all keys of a flushed or swapped database ready. */
 void wait_queue_note_replaced(struct shard *shard, int db);
 

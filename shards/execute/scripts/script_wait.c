@@ -63,7 +63,7 @@ static struct shard_set find_needed_shards(struct shard *shard, const struct con
         return shard_set_count(&needed) > 1 ? needed : (struct shard_set){{0}};
     }
     /* The command is EXEC. WATCH has the same scope, but is allowed while busy and so does not get here. */
-    const struct multi_batch *batch = shard_conn_of(conn)->is_queueing ? multi_queued(conn) : NULL;
+    const struct multi_batch *batch = shard_conn_of(conn)->is_queueing ? multi_queued(conn) : r->multi;
     for (unsigned i = 0; batch != NULL && i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
         script_busy_add_shards(

@@ -7,9 +7,9 @@
  * that a predicted key is no longer used. It also borrows for a moment after any recall: attempts recall loans, so a
  * predictable producer would keep rolling back its queue's consumer.
  *
- * Names are not predicted inside EXEC, in another database, or if they come from data, from a part of an argument, or
- * from two arguments that both vary. Calls that take several contended keys in different orders often run twice, unless
- * those keys are predicted.
+ * Names are not predicted inside EXEC or a short pipeline, in another database, or if they come from data, from a part
+ * of an argument, or from two arguments that both vary. Calls that take several contended keys in different orders
+ * often run twice, unless those keys are predicted.
  *
  * Sending every call to the shard of its keys helps only if they have one owner, so that is done only while the hint
  * says so. */

@@ -18,6 +18,7 @@
 #include "shards/execute/txn/multi.h"
 #include "shards/execute/txn/nested_call.h"
 #include "shards/execute/txn/nested_memory.h"
+#include "shards/execute/txn/txn_pipeline.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/pubsub/pubsub.h"
@@ -156,22 +157,12 @@ static bool exec_is_between_roles(const struct exec *x, const struct command *co
            (shard->current->flags & REQUEST_HOLDS_CLIENTS) && !atomic_load(&shard->server->is_replica);
 }
 
-/* Returns false if the attempt has failed. A killed script has not written, so a retry only repeats its error. */
+/* Returns false if the attempt has failed. */
 static bool exec_run_item(struct exec *x, struct multi_batch_item *item, const struct nested_call *call) {
-    if (UNLIKELY(item->is_killed)) {
-        resp_error(x->out, BYTES_LIT(TXN_RETRY_KILLED));
-        return true;
-    }
-    if (exec_is_between_roles(x, item->command)) {
-        resp_errorf(x->out, "READONLY This replica becomes a primary after EXEC. Send the write then.");
-        return true;
-    }
-    bool has_run = nested_run(x, call, x->out->buf);
-    if (UNLIKELY(x->undo != NULL && x->undo->is_killed)) {
-        item->is_killed = true;
-        x->undo->is_killed = false;
-    }
-    return has_run;
+    if (!exec_is_between_roles(x, item->command))
+        return nested_run_item(x, item, call);
+    resp_errorf(x->out, "READONLY This replica becomes a primary after EXEC. Send the write then.");
+    return true;
 }
 
 /* Runs the queued commands and writes the array of their replies. Returns false if it stopped early because the attempt
@@ -237,7 +228,8 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
 static bool exec_try_items(struct exec *x, struct multi_batch *batch) {
     const struct script_store *scripts = ((const struct shard *)x->host)->server->scripts;
     unsigned flushes = atomic_load(&scripts->flushes);
-    if (exec_run_items(x, batch) && atomic_load(&scripts->flushes) != flushes)
+    bool has_run = batch->is_pipeline ? txn_pipeline_run(x, batch) : exec_run_items(x, batch);
+    if (has_run && atomic_load(&scripts->flushes) != flushes)
         undo_fail(x->undo, UNDO_NEEDS_KEY);
     return !undo_has_failed(x->undo);
 }
@@ -278,7 +270,9 @@ static bool exec_refuse_late(struct exec *x, const struct multi_batch *batch) {
         return false;
     struct buf error = {0};
     bool is_refused = gate_refuses(shard, GATE_FOR_RETRY, batch->flags | CMD_LOADING, &error);
-    if (is_refused)
+    if (is_refused && batch->is_pipeline) /* each command is then refused by itself */
+        resp_null_array(x->out);
+    else if (is_refused)
         resp_errorf(x->out, "EXECABORT Transaction discarded because of: %.*s", (int)error.len, error.ptr);
     buf_deinit(&error);
     return is_refused;
@@ -313,5 +307,5 @@ void cmd_exec(struct exec *x) {
     if (batch->uses_conn)
         tracking_end_caching(x->conn);
     if (x->part == NULL && !x->needs_retry && x->undo == NULL)
-        multi_batch_free(batch);
+        multi_batch_end(batch);
 }

@@ -135,7 +135,7 @@ bool execute_check_slot(struct shard *shard, const struct request *r, struct buf
         (void)watch_take(shard->server->shards[key->owner], batch->watcher, key->db, key->name,
                          keyhash_hash(key->name, shard->engine.hash_seed));
     }
-    multi_batch_free(batch);
+    multi_batch_end(batch);
     return false;
 }
 

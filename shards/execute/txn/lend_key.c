@@ -7,6 +7,7 @@
 #include "core/exec/part_clock.h"
 #include "core/exec/read_ahead.h"
 #include "core/value/hash.h"
+#include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/locked_expiry.h"
 #include "shards/request/gate/gate.h"
@@ -70,6 +71,8 @@ size_t lend_key_take(struct shard *shard, const struct request *r, struct lent_k
                      struct effect_reservation *reservation) {
     struct engine *engine = &shard->engine;
     struct keyspace *ks = engine_find_db(engine, key->db);
+    if (UNLIKELY(r->multi != NULL))
+        key->has_waiters = wait_queue_has_key(shard->wait_queue, key->db, key->key, key->hash);
     if (!ks)
         return 0;
     if (read_ahead_may_copy(engine))

@@ -1,8 +1,8 @@
 /* multi.c: a connection's queued commands and watched keys.
  *
  *   I1  shard_conn.multi exists exactly while MULTI is open or a key is watched.
- *   I2  WATCH sets conn->wait_position: later commands are routed only after the owners have registered it. An unwatch
- *       message therefore cannot overtake it.
+ *   I2  A command that unwatches by message waits until the owners have registered each earlier WATCH
+ *       (ROUTE_WATCHES). Such a message therefore cannot overtake it.
  *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages.
  *   I4  Keys of the connection's own shard are unwatched at once. A WATCH of such a key does not pass through the
  *       inbox, so it could overtake an unwatch message, which would then remove the new watch. */
@@ -54,6 +54,32 @@ static void multi_sync_conn(struct conn *conn) {
     key_list_deinit(&multi->watched);
     mem_free(multi);
     shard_conn_of(conn)->multi = NULL;
+}
+
+enum multi_action multi_action_of(const struct command *command) {
+    switch (command->id) {
+    case COMMAND_MULTI: return MULTI_OPENS;
+    case COMMAND_EXEC: return MULTI_EXECUTES;
+    case COMMAND_DISCARD:
+    case COMMAND_RESET: return MULTI_DISCARDS;
+    case COMMAND_WATCH: return MULTI_WATCHES;
+    case COMMAND_UNWATCH: return MULTI_UNWATCHES;
+    case COMMAND_SELECT: return MULTI_SELECTS;
+    default: return MULTI_NO_ACTION;
+    }
+}
+
+struct request multi_request_of(struct multi_batch *batch, const struct request *model) {
+    static const struct bytes name = {"exec", sizeof "exec" - 1};
+    struct request r = *model;
+    r.command = command_get(COMMAND_EXEC);
+    r.argc = 1;
+    r.argv = &name;
+    r.multi = batch;
+    r.flags |= REQUEST_IS_UNCOUNTED;
+    if (batch->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE))
+        r.flags |= REQUEST_MAY_WRITE;
+    return r;
 }
 
 bool multi_should_queue(const struct conn *conn, const struct command *command) {

@@ -13,6 +13,22 @@
 struct multi_batch;
 struct shard;
 
+/* What a command does to the state that this module keeps. */
+enum multi_action {
+    MULTI_NO_ACTION,
+    MULTI_OPENS,
+    MULTI_EXECUTES,
+    MULTI_DISCARDS, /* DISCARD and RESET, which also unwatch */
+    MULTI_WATCHES,
+    MULTI_UNWATCHES,
+    MULTI_SELECTS,
+};
+
+enum multi_action multi_action_of(const struct command *command);
+
+/* An EXEC of these commands that no client has sent. Its other fields are those of `model`. */
+struct request multi_request_of(struct multi_batch *batch, const struct request *model);
+
 /* True if MULTI is open and the command is to be queued (unlike EXEC, DISCARD, QUIT and similar). */
 bool multi_should_queue(const struct conn *conn, const struct command *command);
 

@@ -26,6 +26,7 @@
 #include "shards/request/inflight/fanout_merge.h"
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/inflight/linked_keys.h"
+#include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/port_request.h"
 #include "shards/request/inflight/undo_log.h"
 #include "shards/request/slots/slot_check.h"
@@ -347,4 +348,17 @@ bool nested_run(struct exec *outer, const struct nested_call *nested, struct buf
         nested_run_prepared(outer, nested, reply);
     undo->callers = caller.outer;
     return !undo_has_failed(undo);
+}
+
+bool nested_run_item(struct exec *outer, struct multi_batch_item *item, const struct nested_call *call) {
+    if (UNLIKELY(item->is_killed)) {
+        resp_error(outer->out, BYTES_LIT(TXN_RETRY_KILLED));
+        return true;
+    }
+    bool has_run = nested_run(outer, call, outer->out->buf);
+    if (UNLIKELY(outer->undo != NULL && outer->undo->is_killed)) {
+        item->is_killed = true;
+        outer->undo->is_killed = false;
+    }
+    return has_run;
 }

@@ -10,6 +10,8 @@
 
 #include "core/exec/exec.h"
 
+struct multi_batch_item;
+
 struct nested_call {
     const struct command *command; /* known, with the right number of arguments */
     int argc;
@@ -21,6 +23,11 @@ struct nested_call {
 /* Runs the call on the shard that runs `outer`, and appends exactly one reply to `reply`. Returns false if the attempt
  * has failed; whatever was appended must then be discarded. */
 bool nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply) ATTR_MUST_USE;
+
+/* Like nested_run, for a command of a transaction, whose reply goes to outer->out. A script that has been killed in an
+ * earlier attempt has not written, so it only repeats its error. */
+bool nested_run_item(struct exec *outer, struct multi_batch_item *item,
+                     const struct nested_call *call) ATTR_MUST_USE;
 
 /* engine_ops.reach_keys: tells a handler whether it can use keys that its command does not name, such as linked keys.
  * It also serves commands that are not nested. A key that may be written is saved in the undo log. */

@@ -377,6 +377,12 @@ static bool borrow_has_valid_time(const struct txn_borrow *b) {
     return next_due_ms > latest_ms;
 }
 
+void txn_borrow_release_time(struct txn_borrow *b) {
+    if (!borrow_has_valid_time(b))
+        undo_fail(&b->undo, UNDO_NEEDS_KEY);
+    b->has_fixed_time = false;
+}
+
 /* Updates the hint after a call that has succeeded. The call had no need to borrow if an attempt would have had its
  * keys: all those of their one owner, or else the lent ones. */
 static void borrow_learn(struct txn_borrow *b) {
@@ -467,7 +473,7 @@ static enum call_result borrow_finish(struct shard *shard, struct txn_lend_place
             told_times_record(shard->server->told_times, loan->late.key.hash, time_us);
     if (batch != NULL) {
         watch_forget(shard, batch->watcher, &batch->watched);
-        multi_batch_free(batch);
+        multi_batch_end(batch);
     }
     return CALL_DONE;
 }

@@ -92,3 +92,6 @@ bool txn_borrow_check(struct txn_borrow *borrower) ATTR_MUST_USE;
 
 /* Call before TIME runs. */
 void txn_borrow_note_time(struct txn_borrow *borrower);
+
+/* Call between two commands that need not have the same time, before the clock advances. The attempt may fail. */
+void txn_borrow_release_time(struct txn_borrow *borrower);

@@ -166,6 +166,8 @@ void txn_retry(struct shard *shard, const struct request *request) {
              (needs->method == RETRY_BORROW && (request->flags & REQUEST_FROM_PRIMARY)))
         needs->method = RETRY_STOP;
     retry->deferred->request.publish = NULL;
+    if (request->multi != NULL)
+        request->multi->run_count = 0;
     shard_send(shard, request->to.coordinator, &retry->message);
 }
 
@@ -191,7 +193,8 @@ static bool admit_user(struct shard *shard, struct request *r) {
     bool is_killed = r->to.conn->close_reason == CONN_CLOSED_BY_KILL;
     if (is_killed)
         buf_put_bytes(&error, reply_err_text(REPLY_ERR_UNBLOCKED));
-    bool is_allowed = !is_killed && acl_enforce_recheck(shard, r, &error);
+    bool is_allowed =
+        !is_killed && ((r->flags & REQUEST_IS_UNCOUNTED) || acl_enforce_recheck(shard, r, &error));
     r->user = is_allowed ? r->to.conn->acl_user_id : CONN_USER_NONE;
     if (!is_allowed && r->multi == NULL)
         lock_wait_refuse(shard, r, buf_bytes(&error));

@@ -2,9 +2,7 @@
  * Once admitted, a part of the command on another shard cannot fail for these reasons.
  *
  * Commands of one pipeline run on their shards at the same time. So if one write fills the server and a DEL then makes
- * room, a later write on another shard can still get the OOM error. With keyspace notifications, a command that may
- * replicate, such as PFCOUNT, waits for the events of its pipeline (route_may_overtake_events), so other clients can
- * get in before it. */
+ * room, a later write on another shard can still get the OOM error. */
 #include "shards/frontend/route/admission.h"
 #include "cluster/migration/slot_task.h"
 #include "core/base/num.h"
@@ -231,23 +229,24 @@ static bool admission_may_grow(const struct command *command) {
     return (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
 }
 
-/* True if admission must wait for the connection's earlier commands, so that its check of maxmemory is accurate. A full
+/* Admission waits for the connection's earlier commands, so that its check of maxmemory is accurate. A full
  * server must not refuse a write for which an earlier DEL makes room. And owners cannot refuse their part of a
  * multi-key command or transaction. The closer memory is to a limit that eviction cannot keep, the fewer commands may
  * therefore be in flight before one of those. */
-static bool admission_needs_exact_memory(struct shard *shard, const struct conn *conn,
-                                         const struct command *command) {
-    bool is_queued = multi_should_queue(conn, command); /* a full server queues no command at all */
-    uint64_t unseen = is_queued || command->scope == SCOPE_KEY ? 0 : conn->in_flight;
-    return (is_queued || admission_may_grow(command)) && !reply_order_is_idle(&conn->order) &&
-           !eviction_has_headroom(memory_limits_of(shard, multi_db(conn)),
-                                  unseen * ADMISSION_GROWTH_ESTIMATE_BYTES);
+bool admission_may_wait_for_memory(struct shard *shard, int db, const struct command *command, bool is_queued,
+                                   uint64_t in_flight) {
+    uint64_t unseen = is_queued || command->scope == SCOPE_KEY ? 0 : in_flight;
+    return shard->server->shard_count > 1 &&
+           (is_queued || admission_may_grow(command)) && /* a full server queues no command at all */
+           !eviction_has_headroom(memory_limits_of(shard, db), unseen * ADMISSION_GROWTH_ESTIMATE_BYTES);
 }
 
 bool admission_postpones_for_memory(struct shard *shard, struct conn *conn, const struct command *command) {
     if (memory_limits_must_wait(shard, multi_db(conn), conn, command, admission_may_grow(command)))
         return true;
-    if (shard->server->shard_count == 1 || !admission_needs_exact_memory(shard, conn, command))
+    if (reply_order_is_idle(&conn->order) ||
+        !admission_may_wait_for_memory(shard, multi_db(conn), command, multi_should_queue(conn, command),
+                                       conn->in_flight))
         return false;
     conn->wait_position = conn->order.next;
     return true;

@@ -37,6 +37,10 @@ bool admission_postpones_denial(const struct shard *shard, struct conn *conn,
  * pipeline to change the memory in use. The connection is then resumed automatically. */
 bool admission_postpones_for_memory(struct shard *shard, struct conn *conn, const struct command *command);
 
+/* True if that would make the command wait now, for `in_flight` earlier ones. `is_queued`: MULTI will queue it. */
+bool admission_may_wait_for_memory(struct shard *shard, int db, const struct command *command, bool is_queued,
+                                   uint64_t in_flight);
+
 /* The command flags that decide whether a request is redirected: those of everything that it will run. */
 uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
                                   const struct conn_request *request);

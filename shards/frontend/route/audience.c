@@ -2,16 +2,14 @@
 #include "shards/frontend/route/audience.h"
 
 #include "core/command/command_id.h"
-#include "core/command/command_names.h"
 #include "core/config/sections/monitoring.h"
 #include "shards/execute/blocking/wake_index.h"
 #include "shards/execute/txn/multi.h"
 #include "shards/frontend/route/prefetch.h"
 #include "shards/frontend/route/route.h"
+#include "shards/frontend/route/solo.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/waiting/intake_wait.h"
-
-enum { AUDIENCE_TRIAL_COMMANDS = 256 }; /* see audience_look_ahead */
 
 /* A single shard reads all input in the order of its arrival, so no kind matters there. */
 static void audience_enable(const struct shard *shard, unsigned kinds) {
@@ -71,30 +69,6 @@ static unsigned audience_kinds_of_queue(const struct conn *conn) {
     return kinds & ~(unsigned)AUDIENCE_ANNOUNCES;
 }
 
-unsigned audience_look_ahead(const struct shard *shard, const struct conn *conn) {
-    const struct conn_pipeline *pipeline = conn->host->window.pipeline;
-    if (!pipeline->may_spread || conn->activity.commands != pipeline->commands_before)
-        return 0;
-    if (!shard_conn_of(conn)->route.has_had_audience && conn->activity.commands > AUDIENCE_TRIAL_COMMANDS)
-        return 0;
-    struct resp_limits limits = conn->host->limits;
-    limits.authenticated = true; /* the pipeline may log in */
-    struct resp_parser parser;
-    resp_parser_init(&parser);
-    struct bytes rest = pipeline->unparsed;
-    unsigned kinds = 0;
-    size_t used;
-    while (rest.len != 0 && !audience_matters(shard, kinds & ~(unsigned)AUDIENCE_EXEC) &&
-           resp_parse(&parser, &limits, rest, &used) == RESP_COMMAND) {
-        if (parser.argc != 0) /* a later window does its own announcing */
-            kinds |= audience_kinds_of(command_names_find(shard->engine.names, parser.argc, parser.argv)) &
-                     ~(unsigned)AUDIENCE_ANNOUNCES;
-        rest = bytes_of(rest.ptr + used, rest.len - used);
-    }
-    resp_parser_deinit(&parser);
-    return kinds;
-}
-
 /* Returns the window's first command that arrived after the connection's last wait began, or NULL. */
 static struct conn_request *audience_find_uncleared(const struct conn *conn, struct conn_window *window) {
     const struct intake_conn *c = shard_conn_of(conn)->intake;
@@ -129,7 +103,7 @@ const struct conn_request *audience_check_window(struct shard *shard, struct con
         kinds |= audience_kinds_of_queue(conn);
     struct conn_request *first = NULL;
     if (audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_ANNOUNCES | AUDIENCE_EXEC))) {
-        shard_conn_of(conn)->route.has_had_audience = true;
+        shard_conn_of(conn)->route.looks_ahead = true;
         first = audience_find_uncleared(conn, window);
     }
     if (first != NULL && intake_wait_try_clear(shard, conn, announces ? INTAKE_ANNOUNCER : INTAKE_OTHER))
@@ -140,9 +114,25 @@ const struct conn_request *audience_check_window(struct shard *shard, struct con
 }
 
 bool audience_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
-    if (LIKELY(parsed != shard->prefetch->must_wait))
+    if (LIKELY(parsed != shard->prefetch->must_wait) || solo_includes(conn, parsed))
         return false;
     intake_wait_suspend(shard, conn, audience_rank(&conn->host->window));
+    return true;
+}
+
+bool audience_postpone_input(struct shard *shard, struct conn *conn, unsigned later_kinds, uint64_t offset) {
+    const struct conn_window *window = &conn->host->window;
+    const struct intake_conn *c = shard_conn_of(conn)->intake;
+    if (c != NULL && c->cleared_bytes >= offset)
+        return false;
+    unsigned kinds = later_kinds;
+    for (int i = 0; i < window->count; i++)
+        kinds |= audience_kinds_of(window->requests[i].command);
+    enum intake_rank rank = kinds & AUDIENCE_ANNOUNCES ? INTAKE_ANNOUNCER : INTAKE_OTHER;
+    if (!audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_ANNOUNCES | AUDIENCE_EXEC)) ||
+        intake_wait_try_clear(shard, conn, rank))
+        return false;
+    intake_wait_suspend(shard, conn, rank);
     return true;
 }
 

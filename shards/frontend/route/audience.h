@@ -24,6 +24,7 @@ enum audience_kind {
     AUDIENCE_SUBSCRIBED = 1 << 11, /* may publish */
     AUDIENCE_ANNOUNCES = 1 << 12,  /* joins or leaves an audience */
     AUDIENCE_EXEC = 1 << 13,       /* has the kinds of the queued commands */
+    AUDIENCE_KINDS = 0xff << 8,
 };
 
 /* One per server. */
@@ -43,18 +44,15 @@ static inline bool audience_matters(const struct shard *shard, unsigned kinds) {
     return UNLIKELY(kinds & atomic_load_explicit(&shard->server->audience->kinds, memory_order_relaxed));
 }
 
-/* Call for a window that is not the last of its pipeline. A short pipeline must wait before it begins, or other clients
- * would get into it. So for its first window, this returns the kinds of the later ones, and otherwise 0.
- *
- * That parses them twice. So after a connection's first few hundred commands, it is done only once a command has had
- * an audience. That command may wait in the middle of its pipeline. */
-unsigned audience_look_ahead(const struct shard *shard, const struct conn *conn);
-
 /* Returns the window's first command that must wait, or NULL. That command is no longer simple. */
 const struct conn_request *audience_check_window(struct shard *shard, struct conn *conn, unsigned kinds);
 
 /* Returns true after suspending the connection, if `parsed` is that command. */
 bool audience_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed);
+
+/* Returns true after suspending the connection, unless its input up to `offset` can run without a wait. That is the
+ * current window, and later ones with these kinds. */
+bool audience_postpone_input(struct shard *shard, struct conn *conn, unsigned later_kinds, uint64_t offset);
 
 /* Call after routing a command on the slow path. */
 void audience_note_routed(const struct shard *shard, struct conn *conn, const struct request *r);

@@ -11,6 +11,7 @@
 #include "core/resp/resp_lookahead.h"
 #include "shards/execute/blocking/wake_index.h"
 #include "shards/frontend/route/audience.h"
+#include "shards/frontend/route/route_stretch.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -80,16 +81,15 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
                        (command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
                        (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0) |
                        (command_has(c, TRAIT_IGNORES_VALUES) && p->argc <= 3 ? 0 : PREFETCH_NEEDS_VALUES) |
-                       (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0) |
-                       (command_uses_clock(c, p->argc) ? PREFETCH_NEEDS_CLOCK : 0)),
+                       (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0)),
     };
     kind->needs |= kind->is_simple ? 0 : PREFETCH_NEEDS_ROUTING;
     return kind;
 }
 
 /* Sets the request's command. Returns its kind, or NULL if argv[1] is not its key. */
-static inline const struct prefetch_kind *prefetch_resolve(const struct shard *shard,
-                                                           struct conn_request *p) {
+ATTR_HOT_INLINE const struct prefetch_kind *prefetch_resolve(const struct shard *shard,
+                                                             struct conn_request *p) {
     struct command_words name = command_words(p->argv[0]);
     uint64_t hash = (name.head + name.tail + (unsigned)p->argc) * UINT64_C(0x9e3779b97f4a7c15);
     struct prefetch_kind *kind = &shard->prefetch->kinds[hash >> (64 - PREFETCH_KIND_BITS)];
@@ -101,6 +101,12 @@ static inline const struct prefetch_kind *prefetch_resolve(const struct shard *s
     p->has_hash = true;
     p->is_simple = kind->is_simple;
     return kind;
+}
+
+unsigned prefetch_look_up(const struct shard *shard, struct conn_request *request) {
+    const struct prefetch_kind *kind = prefetch_resolve(shard, request);
+    request->has_hash = false;
+    return kind != NULL ? kind->needs : PREFETCH_NEEDS_ROUTING | audience_kinds_of(request->command);
 }
 
 /* True if the command probably touches much of the existing value. A write rarely touches more than it supplies. */
@@ -178,7 +184,6 @@ static inline bool prefetch_note_pipeline(const struct shard *shard, struct conn
                                           bool has_local_keys) {
     struct conn_pipeline *pipeline = shard->host.window.pipeline;
     turn_note_window(&shard_conn_of(conn)->turn, pipeline);
-    pipeline->uses_clock = (needs & PREFETCH_NEEDS_CLOCK) != 0;
     if (!pipeline->is_short || shard->server->shard_count == 1)
         return pipeline->may_spread = false;
     /* A shard port redirects the keys of other shards, so its later windows have none. */
@@ -233,8 +238,8 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         prefetch_restrict_for_port(shard, window);
     if (UNLIKELY(window->may_be_large))
         prefetch_restrict_for_sizes(shard, window);
-    if (window->pipeline != NULL && window->pipeline->unparsed.len != 0)
-        needs |= audience_look_ahead(shard, conn);
+    if (window->pipeline != NULL && (window->pipeline->unparsed.len | (needs & PREFETCH_NEEDS_ROUTING)) != 0)
+        needs |= route_stretch_look_ahead(shard, conn, needs);
     shard->prefetch->must_wait =
         audience_matters(shard, needs) ? audience_check_window(shard, conn, needs) : NULL;
     if (needs & PREFETCH_NEEDS_WAKES) /* after the other shards have routed what this window has waited for */

@@ -10,6 +10,8 @@
 #include "core/keyspace/keyspace.h"
 #include "net/conn.h"
 
+struct shard;
+
 enum { PREFETCH_KIND_BITS = 6 };
 
 enum prefetch_need {
@@ -17,9 +19,8 @@ enum prefetch_need {
     PREFETCH_NEEDS_ELEMENTS = 1 << 1, /* the command looks up a field, member or index */
     PREFETCH_NEEDS_READERS = 1 << 2,  /* an older replica may be unable to apply the command */
     PREFETCH_NEEDS_VALUES = 1 << 3,   /* the command, or one of its options, may read a value */
-    PREFETCH_NEEDS_CLOCK = 1 << 4,    /* command_uses_clock */
-    PREFETCH_NEEDS_ROUTING = 1 << 5, /* the command is not simple, so it may need more than its key's owner */
-    PREFETCH_NEEDS_WAKES = 1 << 6,   /* the command may wake a blocked client */
+    PREFETCH_NEEDS_ROUTING = 1 << 4, /* the command is not simple, so it may need more than its key's owner */
+    PREFETCH_NEEDS_WAKES = 1 << 5,   /* the command may wake a blocked client */
 };
 
 /* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */
@@ -43,6 +44,9 @@ struct prefetch {
 
 /* Connection callback: records the key of a command that is not parsed yet. */
 void prefetch_lookahead(const struct conn *conn, struct bytes data);
+
+/* Sets the command of a request that is in no window yet, and whether it is simple. Returns its needs. */
+unsigned prefetch_look_up(const struct shard *shard, struct conn_request *request);
 
 /* Connection callback: resolves the commands and key owners of a window, and prefetches the local keys. */
 void prefetch_window(struct conn *conn, struct conn_window *window);

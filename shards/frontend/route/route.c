@@ -7,13 +7,13 @@
  * Redis runs all that one read delivers before it serves another client, and applications rely on that, for example
  * with HGETALL and DEL. So *a short pipeline (conn.h) gets one place in the serial order*: either all its commands run
  * here and now, or all go into the batches of one iteration (outbox.h), which are one multicast (delivery.h). The
- * limits on turns and on commands in flight apply only before it. It is interrupted only if it is slow (turn.h), or at
- * a command that must wait.
+ * limits on turns and on commands in flight apply only before it. It is interrupted only if it is slow (turn.h), or
+ * blocks. If one of its commands must wait, route_stretch.h keeps the other clients out in another way.
  *
  * For example, with four shards, shard 0 reads this pipeline. It owns `b`, and shard 3 owns `a`:
  *
  *   SET b 1    is local, but another client must not see it without `SET a 1`. It goes into a batch for shard 0.
- *   TIME       needs no shard. It runs at once, and its reply waits in a reply position (net/reply_order.h).
+ *   PING       needs no shard. It runs at once, and its reply waits in a reply position (net/reply_order.h).
  *   SET a 1    goes into the batch for shard 3
  *   INFO       has no owner that could order it. It stays in the input until the earlier replies have arrived.
  *
@@ -31,7 +31,7 @@
  *       and the rest of a short pipeline is local too. The batches that a connection uses in one iteration are one
  *       multicast.
  *   I3  A command for which command_is_ordered is true is routed only when all earlier replies have arrived, and the
- *       next command waits for its reply. In a short pipeline, TIME waits only for commands that read the clock.
+ *       next command waits for its reply.
  *   I4  The fast path takes only commands that the slow path would route in the same way.
  *   I5  Only the shard's own thread routes, never a visitor (baton.h). */
 #include "shards/frontend/route/route.h"
@@ -54,8 +54,10 @@
 #include "shards/frontend/route/audience.h"
 #include "shards/frontend/route/route_inspect.h"
 #include "shards/frontend/route/route_scan.h"
+#include "shards/frontend/route/route_stretch.h"
 #include "shards/frontend/route/route_wait.h"
 #include "shards/frontend/route/route_write_steps.h"
+#include "shards/frontend/route/solo.h"
 #include "shards/pubsub/event_order.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
@@ -397,38 +399,6 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
     route_reply(shard, conn, buf_span_plain(BYTES_LIT("+QUEUED\r\n")), 0);
 }
 
-/* True for a CONFIG SET of a directive with CONFIG_ROUTING, which changes how commands are routed. */
-static bool route_changes_routing(const struct request *r) {
-    for (int i = 2; command_has(r->command, TRAIT_SETS_DIRECTIVES) && i < r->argc; i += 2) {
-        unsigned id = config_find(r->argv[i]);
-        if (id != config_id_end && (config_flags(id) & CONFIG_ROUTING))
-            return true;
-    }
-    return false;
-}
-
-/* True if a client changes data that all shards read, the function libraries, while replies wait for writes. */
-static bool route_writes_shared_data(const struct shard *shard, const struct request *r) {
-    return shard->has_lsns && (r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY);
-}
-
-/* SCOPE_NODE: sends the command to shard 0. Two kinds of command stop all shards instead. One that changes routing does
- * so that no command that was routed under the old rules follows it. One that writes shared data does so that it gets
- * an LSN on every shard, which that shard's later reads wait for (commit.h). */
-ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, struct request *r) {
-    if (!engine_has_all_keys(&shard->engine) && !gate_is_loading(shard->server) && route_changes_routing(r)) {
-        r->flags |= REQUEST_HOLDS_CLIENTS;
-        route_planned(shard, conn, r);
-        return;
-    }
-    if (shard->server->shard_count > 1 && route_writes_shared_data(shard, r)) {
-        route_planned(shard, conn, r);
-        return;
-    }
-    r->user = conn_user_get_id(conn); /* for acl_update_admits */
-    route_to(shard, conn, command_has(r->command, TRAIT_ANY_SHARD) ? shard->index : 0, r);
-}
-
 /* Sends an admitted command where it runs, and records what the connection's later commands must wait for. */
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
                        const struct conn_request *parsed) {
@@ -437,7 +407,6 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         blocking_note_arrival(shard, conn);
         wake_index_add(shard, conn, r);
     }
-    bool uses_clock = route_wait_uses_clock(conn, r);
     switch (r->command->scope) {
     case SCOPE_KEY:
         if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
@@ -464,8 +433,6 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
     audience_note_routed(shard, conn, r);
-    if (uses_clock)
-        shard_conn_of(conn)->route.until[ROUTE_READS_CLOCK] = conn->order.next;
     if (route_wait_holds_later(r))
         conn->wait_position = conn->order.next;
     else if (lock_wait_is_unordered(r))
@@ -510,7 +477,8 @@ static enum gate_verdict route_admit_here(struct shard *shard, struct conn *conn
                   : admission_check_role(shard, conn, flags, &error))
         return GATE_RUN;
     struct gate_request request = {.command = r->command, .argc = r->argc, .argv = r->argv};
-    if (!has_slots && gate_request_postpone(shard, conn, GATE_FOR_REDIRECT, &request)) {
+    if (route_wait_for_watch(conn, r->command, true) ||
+        (!has_slots && gate_request_postpone(shard, conn, GATE_FOR_REDIRECT, &request))) {
         buf_deinit(&error);
         return GATE_WAIT;
     }
@@ -535,12 +503,15 @@ static enum gate_verdict route_admit(struct shard *shard, struct conn *conn,
         if (!health_is_probe(r->command) && gate_disconnects(shard, r->command->flags))
             conn_close(conn, CONN_CLOSED_BY_KILL);
     }
+    if (route_wait_for_watch(conn, r->command, true)) {
+        buf_deinit(&error);
+        return GATE_WAIT;
+    }
     route_reject(shard, conn, r->command, &error);
     return GATE_REFUSE;
 }
 
-/* True for MIGRATE, and for an EXEC that contains it, when it is about to run. */
-static bool route_is_migrate(const struct conn *conn, const struct command *command) {
+bool route_is_migrate(const struct conn *conn, const struct command *command) {
     if (UNLIKELY(command->id == COMMAND_MIGRATE))
         return !multi_should_queue(conn, command);
     return multi_executed(conn, command) && migration_is_migrate_exec(conn);
@@ -560,6 +531,7 @@ static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const st
         .queue = multi_executed(conn, command),
         .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0,
         .ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command),
+        .is_solo = solo_includes(conn, parsed),
     };
     return gate_request_postpone(shard, conn, GATE_FOR_COMMAND, &request);
 }
@@ -601,7 +573,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
                                           const struct conn_request *parsed) {
     if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
         return false;
-    if (audience_postpone(shard, conn, parsed))
+    if (audience_postpone(shard, conn, parsed) || route_wait_for_watch(conn, parsed->command, false))
         return false;
     if (UNLIKELY(memory_limits_is_any_set(shard)) && parsed->command &&
         admission_postpones_for_memory(shard, conn, parsed->command))
@@ -623,9 +595,12 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     if (route_postpones(shard, conn, parsed))
         return false;
     bool is_busy = busy_is_any(shard->server);
+    if (UNLIKELY(is_busy) && route_wait_for_watch(conn, command, true))
+        return false;
     bool is_refused = UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error);
     if (!is_refused &&
-        (route_waits_for_publisher(shard, conn, command) || script_wait_postpone(shard, conn, &r, is_busy)))
+        (route_waits_for_publisher(shard, conn, command) || script_wait_postpone(shard, conn, &r, is_busy) ||
+         route_stretch_postpone(shard, conn, parsed, &r)))
         return false;
     route_count(shard, conn, &r);
     if (is_refused) {
@@ -725,8 +700,6 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
              LIKELY(route_has_capacity(shard, conn, r.command)) &&
              (!is_timed || LIKELY(!cold_budget_may_suspend(shard, conn) && turn_may_continue(shard, conn))));
-    if (shard->host.window.pipeline->uses_clock)
-        route_wait_note_clock(conn, requests, parsed);
     conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, (uint64_t)(parsed - requests));
     return (int)(parsed - requests);
 }

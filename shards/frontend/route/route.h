@@ -23,6 +23,10 @@ void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct req
 /* Routes a multi-key command, a script or EXEC the way that plan.h chooses. SCOPE_NODE stops all shards. */
 void route_planned(struct shard *shard, struct conn *conn, struct request *request);
 
+/* Like route_planned, for the transaction of a pipeline (txn_pipeline.h). Its reply is never immediate, and is empty
+ * if a retry would stop all shards. Returns false, and does nothing, if the first attempt would. */
+bool route_planned_pipeline(struct shard *shard, struct conn *conn, struct request *request);
+
 /* Sends a command to every shard. */
 void route_to_all(struct shard *shard, struct conn *conn, struct request *request);
 
@@ -47,6 +51,9 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
  * line, without CR LF. */
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text);
 
+/* SCOPE_NODE: sends the command to shard 0. */
+void route_node(struct shard *shard, struct conn *conn, struct request *request);
+
 /* SCOPE_MULTI: routes WATCH and EXEC. */
 void route_multi(struct shard *shard, struct conn *conn, struct request *request);
 
@@ -56,6 +63,9 @@ bool route_replicated(struct conn *conn, const struct conn_request *parsed);
 /* Like route_replicated, but never waits. For the commands of a shard stream: MULTI, EXEC, Pub/Sub messages and
  * commands with keys. */
 void route_streamed(struct conn *conn, const struct conn_request *parsed);
+
+/* True for MIGRATE, and for an EXEC that contains it, when it is about to run. */
+bool route_is_migrate(const struct conn *conn, const struct command *command);
 
 /* True for the SUBSCRIBE family. It replies with push messages, which CLIENT REPLY does not suppress. */
 static inline bool route_is_push(const struct command *command) {

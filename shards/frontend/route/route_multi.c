@@ -32,6 +32,6 @@ void route_multi(struct shard *shard, struct conn *conn, struct request *r) {
     } else {
         multi_watch(shard, conn, r);
         route_planned(shard, conn, r);
-        conn->wait_position = conn->order.next; /* I2 of multi.c */
+        shard_conn_of(conn)->route.until[ROUTE_WATCHES] = conn->order.next; /* I2 of multi.c */
     }
 }

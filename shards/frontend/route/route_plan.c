@@ -28,6 +28,7 @@
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/multi_batch.h"
+#include "shards/request/inflight/reply.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/runtime/server.h"
 
@@ -237,7 +238,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     struct request *r = p->request;
     struct multi_batch *batch = r->multi;
     struct plan_needs *needs = &p->needs;
-    uint64_t subject = 0;
+    uint64_t subject = batch->is_pipeline ? SUBJECT_NO_SCRIPT : 0; /* a pipeline is always an attempt */
     bool has_missing_script = false, has_migrate = false;
     for (unsigned i = 0; i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
@@ -272,6 +273,8 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         needs->split = PLAN_ONE_SHARD;
     needs->watches = batch->watcher != NULL;
     needs->keeps_keys = shard->slots != NULL;
+    if (batch->has_several_slots) /* only a borrower gets keys of several slots */
+        needs->conn = needs->has_other_owners = true;
     if (batch->subscribes) /* subscriptions must not change while another transaction counts them */
         shard_set_add(&needs->subscribers, shard->index);
     /* Links within a shard need no undo log, unless the transaction cannot run on the owners of its keys. */
@@ -380,6 +383,16 @@ static void find_woken(const struct shard *shard, const struct planned *p, enum 
     key_list_deinit(&lent);
 }
 
+/* Like start, and has the clients served that the request may wake. */
+static void start_and_serve(struct shard *shard, struct planned *p, enum plan_method method) {
+    struct conn *conn = p->request->to.conn;
+    struct wake_plan wakes;
+    find_woken(shard, p, method, &wakes);
+    bool needs_serving = txn_serve_prepare(conn, p->request, &wakes);
+    start(shard, p, method);
+    txn_serve_follow(shard, conn, &wakes, needs_serving);
+}
+
 void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     struct planned p;
     find_needs(shard, r, &p);
@@ -402,6 +415,18 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     if (plan.sets_wait_position)
         conn->wait_position = conn->order.next;
     planned_deinit(&p);
+}
+
+bool route_planned_pipeline(struct shard *shard, struct conn *conn, struct request *r) {
+    struct planned p;
+    find_needs(shard, r, &p);
+    enum plan_method method = plan_choose(&p.needs).method;
+    if (method != PLAN_GLOBAL) {
+        route_open_ordered(shard, conn, r);
+        start_and_serve(shard, &p, method);
+    }
+    planned_deinit(&p);
+    return method != PLAN_GLOBAL;
 }
 
 void route_to_all(struct shard *shard, struct conn *conn, struct request *r) {
@@ -428,12 +453,10 @@ static void start_again(struct shard *shard, struct txn_retry *retry) {
     if (p.needs.borrows && retry->needs.age == 0)
         borrow_hints_get(&shard->borrowers->hints, p.hint_id)->credit = BORROW_HINTS_CREDIT;
     enum plan_method method = retry->needs.method == RETRY_STOP ? PLAN_GLOBAL : plan_choose(&p.needs).method;
-    struct conn *conn = p.request->to.conn;
-    struct wake_plan wakes;
-    find_woken(shard, &p, method, &wakes);
-    bool needs_serving = txn_serve_prepare(conn, p.request, &wakes);
-    start(shard, &p, method);
-    txn_serve_follow(shard, conn, &wakes, needs_serving);
+    if (method == PLAN_GLOBAL && p.request->multi != NULL && p.request->multi->is_pipeline)
+        reply_deliver(shard, &p.request->to, buf_span_plain(BYTES_NONE), shard->index, 0);
+    else
+        start_and_serve(shard, &p, method);
     planned_deinit(&p);
 }
 

@@ -7,15 +7,7 @@
 #include "shards/runtime/shard.h"
 #include "shards/search/definitions/definitions.h"
 
-/* True for TIME, which uses nothing but the coordinator's clock. */
-static bool is_time(const struct command *command) {
-    return command->scope == SCOPE_CONN && command_has(command, TRAIT_USES_CLOCK) &&
-           !command_queries_all_shards(command);
-}
-
 bool route_wait_holds_later(const struct request *r) {
-    if (is_time(r->command)) /* it has run */
-        return false;
     if (r->command->scope == SCOPE_ALL)
         return !command_has(r->command, TRAIT_UNORDERED) || (r->flags & REQUEST_FROM_PRIMARY);
     if (command_is_ordered(r->command))
@@ -47,33 +39,24 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
             scripting_plan(shard, command, parsed->argc, parsed->argv).retry_subject != 0);
 }
 
-/* True for a TIME that need not wait, because no outstanding command reads the clock. At the end of a pipeline it
- * waits all the same, which lets a client measure the commands before it. */
-static bool route_time_may_pass(const struct conn *conn, const struct conn_request *parsed) {
-    return is_time(parsed->command) && route_wait_would_interrupt(conn, parsed) &&
-           conn->order.head >= shard_conn_of(conn)->route.until[ROUTE_READS_CLOCK];
-}
-
 bool route_wait_for_earlier(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command) {
-    return (route_wait_is_ordered(conn, command) && !route_time_may_pass(conn, parsed)) ||
+    return route_wait_is_ordered(conn, command) ||
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
             scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
            route_may_overtake_events(shard, conn, parsed, command);
 }
 
-bool route_wait_uses_clock(const struct conn *conn, const struct request *r) {
-    const struct multi_batch *queued = multi_executed(conn, r->command);
-    for (unsigned i = 0; queued != NULL && i < queued->count; i++)
-        if (command_uses_clock(queued->items[i].command, queued->items[i].argc))
-            return true;
-    return r->command->scope != SCOPE_CONN && command_uses_clock(r->command, r->argc);
+bool route_wait_unwatches(const struct command *command) {
+    return multi_action_of(command) == MULTI_DISCARDS || multi_action_of(command) == MULTI_UNWATCHES;
 }
 
-void route_wait_note_clock(struct conn *conn, const struct conn_request *first,
-                           const struct conn_request *end) {
-    while (first != end && !command_uses_clock(first->command, first->argc))
-        first++;
-    if (first != end)
-        shard_conn_of(conn)->route.until[ROUTE_READS_CLOCK] = conn->order.next;
+bool route_wait_for_watch(struct conn *conn, const struct command *command, bool is_rejected) {
+    if (LIKELY(conn->order.head >= shard_conn_of(conn)->route.until[ROUTE_WATCHES]) || command == NULL)
+        return false;
+    if (multi_action_of(command) == MULTI_EXECUTES ? !is_rejected && !multi_is_aborted(conn)
+                                                   : !route_wait_unwatches(command))
+        return false;
+    conn->wait_position = conn->order.next;
+    return true;
 }

@@ -1,7 +1,8 @@
 /* route_wait.h: which commands of a connection must wait for the replies to which others.
  *
  * Most need not, because their keys give them a place in the serial order. Each wait costs a round trip between shards,
- * and lets other clients into a short pipeline (route.c). Only on the own thread of the connection's shard. */
+ * and would let other clients into a short pipeline, so route_stretch.c must foresee it. Only on the own thread of
+ * the connection's shard. */
 #pragma once
 
 #include "net/conn.h"
@@ -29,9 +30,9 @@ bool route_wait_is_ordered(const struct conn *conn, const struct command *comman
 bool route_wait_for_earlier(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command);
 
-/* True if the command, or one that it is about to run as EXEC, may read the clock of another shard. */
-bool route_wait_uses_clock(const struct conn *conn, const struct request *r);
+/* True for the commands that make the connection forget its watched keys by message. */
+bool route_wait_unwatches(const struct command *command);
 
-/* Records whether one of the simple commands [first, end), which have just been routed, reads the clock. */
-void route_wait_note_clock(struct conn *conn, const struct conn_request *first,
-                           const struct conn_request *end);
+/* Returns true after making the connection wait, if such a command follows a WATCH that has not been answered. So does
+ * an EXEC that is aborted, or `is_rejected`. `command` may be NULL. */
+bool route_wait_for_watch(struct conn *conn, const struct command *command, bool is_rejected);

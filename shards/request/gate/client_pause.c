@@ -72,9 +72,20 @@ void client_pause_release(struct shard *shard) {
     client_pause_recheck_retries(shard);            /* wakes the shard, also for client_pause_resume_held */
 }
 
-/* A hold does not apply while a script is busy, because it must be possible to kill the script. While a shard is
- * stuck, it does not apply to AUTH and SHUTDOWN. */
+void client_pause_set_solo(struct shard *shard, enum client_pause_solo solo) {
+    gate__set_local(shard->gate, GATE_SOLO, solo != CLIENT_PAUSE_NO_SOLO);
+    shard->gate->is_solo_granted = solo == CLIENT_PAUSE_SOLO_GRANTED;
+    if (solo == CLIENT_PAUSE_NO_SOLO)
+        conn_suspend_end(shard, SUSPEND_SOLO);
+}
+
+/* A hold or solo does not apply while a script is busy, because it must be possible to kill the script. While a shard
+ * is stuck, it does not apply to AUTH and SHUTDOWN. */
 void client_pause_resume_held(struct shard *shard) {
+    if (UNLIKELY(busy_is_any(shard->server))) {
+        conn_suspend_end(shard, SUSPEND_SOLO);
+        conn_suspend_end(shard, SUSPEND_SOLOIST);
+    }
     if (conn_suspend_has_any(shard, SUSPEND_HOLD) &&
         (shard->gate->hold_count == 0 || busy_is_any(shard->server) || busy_is_any_stuck(shard->server)))
         conn_suspend_end_now(shard, SUSPEND_HOLD);

@@ -1,5 +1,5 @@
-/* client_pause.h: the reasons for which each shard closes the gate by itself: CLIENT PAUSE, and the holds of
- * transactions.
+/* client_pause.h: the reasons for which each shard closes the gate by itself: CLIENT PAUSE, the holds of
+ * transactions, and solos.
  *
  * A *hold* is like CLIENT PAUSE ALL, but internal and brief: a global transaction holds back all clients while it
  * changes the rules of admission (txn_global.h).
@@ -36,8 +36,17 @@ int64_t client_pause_until_ms(const struct shard *shard);
 void client_pause_hold(struct shard *shard);
 void client_pause_release(struct shard *shard);
 
-/* Resumes the connections that need not wait for a hold any more. Called once per iteration of the event loop and of
- * the busy loop, on the shard's own thread. */
+enum client_pause_solo {
+    CLIENT_PAUSE_NO_SOLO,
+    CLIENT_PAUSE_SOLO_ASKED,   /* new commands on data wait, except those of the solo (route/solo.h) */
+    CLIENT_PAUSE_SOLO_GRANTED, /* so do retries */
+};
+
+/* After CLIENT_PAUSE_NO_SOLO, the caller has the postponed retries checked again. */
+void client_pause_set_solo(struct shard *shard, enum client_pause_solo solo);
+
+/* Resumes the connections that need not wait for a hold or a solo any more. Called once per iteration of the event loop
+ * and of the busy loop, on the shard's own thread. */
 void client_pause_resume_held(struct shard *shard);
 
 /* Schedules the postponed retries (txn_retry.h) to be checked again. Call it when any pause of writes ends or may have

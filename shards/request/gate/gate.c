@@ -62,6 +62,8 @@ enum {
     APPENDS = CMD_WRITE | CMD_MAY_WRITE,
     /* Work that may reach replicas. That includes PUBLISH, and scripts that may write. */
     PROPAGATES = CMD_WRITE | CMD_MAY_REPLICATE,
+    /* Work on keys or channels. */
+    USES_DATA = APPENDS | PROPAGATES | CMD_READONLY | CMD_PUBSUB,
 };
 
 /* clang-format off */
@@ -96,6 +98,7 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
         [GATE_PAUSE_WRITES] = WAIT(PROPAGATES),
         [GATE_PAUSE_ALL] = WAIT(ANY),
         [GATE_HOLD] = WAIT(ANY),
+        [GATE_SOLO] = WAIT(USES_DATA),
         [GATE_KEYS_MOVING] = WAIT(PROPAGATES),
         [GATE_SLOTS_MOVING] = WAIT(PROPAGATES),
     },
@@ -129,6 +132,7 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
         [GATE_STREAM_PAUSED] = WAIT(PROPAGATES),
         WAIT_FOR_CLIENT_PAUSE(PROPAGATES),
         [GATE_HOLD] = WAIT(ANY),
+        [GATE_SOLO] = WAIT(USES_DATA),
         [GATE_KEYS_MOVING] = WAIT(PROPAGATES),
     },
     /* An unordered request (lock_wait.h) waits by returning to its coordinator, which then decides as for a retry. */
@@ -155,7 +159,7 @@ static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
         [GATE_KEYS_MOVING] = WAIT(APPENDS),
     },
     /* A stream is never refused: its source has accepted the writes. */
-    [GATE_FOR_PRIMARY] = {WAIT_FOR_ALL_PAUSES, [GATE_REPLICA_AOF_ERROR] = WAIT(ANY)},
+    [GATE_FOR_PRIMARY] = {WAIT_FOR_ALL_PAUSES, [GATE_REPLICA_AOF_ERROR] = WAIT(ANY), [GATE_SOLO] = WAIT(ANY)},
     [GATE_FOR_IMPORT] = {WAIT_FOR_ALL_PAUSES, [GATE_REPLICA] = WAIT(ANY)},
     [GATE_FOR_MIGRATION] = {WAIT_FOR_ALL_PAUSES},
     [GATE_FOR_DELAYED] = {

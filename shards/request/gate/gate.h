@@ -51,6 +51,7 @@ enum gate_reason {
     GATE_PAUSE_WRITES,  /* S: CLIENT PAUSE WRITE */
     GATE_PAUSE_ALL,     /* S: CLIENT PAUSE ALL */
     GATE_HOLD,          /* S: a transaction is about to change the rules of admission */
+    GATE_SOLO,          /* S: one client's pipeline must not be interrupted by others (route/solo.h) */
     GATE_KEYS_MOVING,   /* S: some keys are being migrated */
     GATE_SLOTS_MOVING,  /* S: those keys are slots that are being handed off; only with GATE_KEYS_MOVING */
     GATE_REASON_COUNT,

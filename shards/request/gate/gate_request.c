@@ -1,8 +1,8 @@
 /* gate_request.c: removes the reasons that do not concern a request, then looks up the rest in the gate's table.
  *
  *   I1  A connection is on the list of a reason only while is_blocked, that is, while it has a postponed command.
- *   I2  A client cannot observe a hold. Unlike a paused one, it does not count as blocked, and its commands run even
- *       if it has disconnected.
+ *   I2  A client cannot observe a hold or a solo. Unlike a paused one, it does not count as blocked, and its commands
+ *       run even if it has disconnected.
  *   I3  A client that leaves during a pause that Redis has too loses its waiting commands, as in Redis. Behind any
  *       other wait they run, because Redis would have run them, and the client may only have ended its input. The
  *       exception is a blocking pop with nothing after it: its element would be lost, and stays in its key instead. */
@@ -109,6 +109,8 @@ static struct gate_wait choose_wait(uint32_t waits, const struct command *comman
         return (struct gate_wait){SUSPEND_WRITE_BUFFER, postponement};
     if (waits & GATE_BIT(GATE_HOLD))
         return (struct gate_wait){SUSPEND_HOLD, CONN_NOT_POSTPONED}; /* I2: a hold cannot be observed */
+    if (waits & GATE_BIT(GATE_SOLO))
+        return (struct gate_wait){SUSPEND_SOLO, CONN_NOT_POSTPONED};
     return (struct gate_wait){SUSPEND_MIGRATION, postponement};
 }
 
@@ -119,7 +121,9 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_cal
     /* The server's pauses and a hold may last as long as a busy script does. Clients get BUSY instead of waiting, and
      * must be able to kill the script. */
     if (busy_is_any(shard->server))
-        exempt |= SERVER_PAUSES | GATE_BIT(GATE_HOLD);
+        exempt |= SERVER_PAUSES | GATE_BIT(GATE_HOLD) | GATE_BIT(GATE_SOLO);
+    if (request->is_solo)
+        exempt |= GATE_BIT(GATE_SOLO);
     /* A hold waits for every shard, so it would keep the operator from ending a server that has a stuck one. */
     if (command_has(request->command, TRAIT_LOGS_IN | TRAIT_STOPS_SERVER) && busy_is_any_stuck(shard->server))
         exempt |= GATE_BIT(GATE_HOLD);
@@ -149,6 +153,8 @@ static uint32_t find_retry_exemptions(const struct shard *shard, const struct re
     uint32_t exempt = shard_stops_all(shard) ? GATE_BIT(GATE_HOLD) : 0;
     if ((r->flags & REQUEST_FROM_PRIMARY) || (conn->close_asap && atomic_load(&shard->server->is_stopping)))
         return exempt | ~GATE_BIT(GATE_HOLD);
+    if (shard_conn_of(conn)->solo != NULL || !shard->gate->is_solo_granted)
+        exempt |= GATE_BIT(GATE_SOLO);
     /* A transaction with MIGRATE has paused its keys itself, until it has run. */
     if (shard_conn_of(conn)->migrate_job != NULL)
         exempt |= GATE_BIT(GATE_KEYS_MOVING);

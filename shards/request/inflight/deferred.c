@@ -70,6 +70,7 @@ void deferred_reply_merged(struct shard *shard, struct deferred *p, const struct
     const struct reply_to *to = &p->request.to;
     dcheck(to->coordinator == shard->index);
     deferred_end_call(shard, p);
+    turn_note_ticks(shard, to->conn, p->ticks);
     reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&p->reply), sources, source_count);
     deferred_free(p);
 }

@@ -17,12 +17,13 @@ struct shard;
 struct multi_batch_item {
     const struct command *command;
     int argc;
-    unsigned key_count; /* set at EXEC: how many of multi_batch.keys belong to the command */
-    struct bytes *argv; /* one allocation, including the short arguments */
-    unsigned position;  /* in a part of a one-phase EXEC: the index in the whole transaction; else 0 */
-    bool is_copy;       /* a PUBLISH that another part of a one-phase EXEC counts and propagates */
-    bool is_killed;     /* a script that has been killed in an attempt, and does not run in a retry */
-    size_t reply_bytes; /* the length of the reply's text, once the command has run */
+    unsigned key_count;  /* set at EXEC: how many of multi_batch.keys belong to the command */
+    struct bytes *argv;  /* one allocation, including the short arguments */
+    unsigned position;   /* in a part of a one-phase EXEC: the index in the whole transaction; else 0 */
+    bool is_copy;        /* a PUBLISH that another part of a one-phase EXEC counts and propagates */
+    bool is_killed;      /* a script that has been killed in an attempt, and does not run in a retry */
+    uint16_t slot_check; /* in a pipeline: see struct request */
+    size_t reply_bytes;  /* the length of the reply's text, once the command has run */
 };
 
 struct multi_batch {
@@ -46,10 +47,22 @@ struct multi_batch {
     bool subscribes;            /* some command changes the connection's subscriptions */
     uint64_t retry_subject;     /* for escalations.h, if a command may need a retry; else 0 */
     int64_t clock_us;           /* the Unix time at which to run the transaction; 0: the shard's time */
+
+    /* The commands were not sent in MULTI (txn_pipeline.h). The coordinator frees such a batch. */
+    bool is_pipeline;
+    bool has_few_commands;  /* the pipeline is exempt from being cut (I7 of turn.h) */
+    bool has_several_slots; /* in cluster mode; the request then has none */
+    unsigned run_count;     /* the commands that have run for good, once the reply has come */
 };
 
 struct multi_batch *multi_batch_new(void);
 void multi_batch_free(struct multi_batch *batch);
+
+/* Call when the request has run or been refused. Frees the batch, unless its coordinator does. */
+static inline void multi_batch_end(struct multi_batch *batch) {
+    if (!batch->is_pipeline)
+        multi_batch_free(batch);
+}
 
 /* Copies the arguments, or shares those in `blobs` (may be NULL). */
 void multi_batch_add(struct multi_batch *batch, const struct command *command, int argc,

@@ -54,6 +54,10 @@ void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t p
 
 void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t position, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count) {
+    if (UNLIKELY(shard_conn_of(conn)->reply_taker != NULL)) {
+        shard_conn_of(conn)->reply_taker->take(shard, conn, reply, sources, source_count);
+        return;
+    }
     for (unsigned i = 0; i < source_count; i++) {
         if (UNLIKELY(pending_replies_has_failed(shard->pending_replies, sources[i].from, sources[i].lsn))) {
             reply = buf_span_plain(

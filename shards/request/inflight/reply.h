@@ -59,6 +59,12 @@ struct reply_source {
     uint64_t lsn;
 };
 
+/* While shard_conn.reply_taker is set, reply_deliver and reply_deliver_merged call it instead of filling a position. */
+struct reply_taker {
+    void (*take)(struct shard *shard, struct conn *conn, struct buf_span reply,
+                 const struct reply_source *sources, unsigned source_count);
+};
+
 /* Like reply_group_put, for a reply that must be held (pending_replies_must_hold). */
 void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t position, struct bytes reply,
                       struct reply_source source);

@@ -31,7 +31,7 @@ uint64_t slot_stats_request_bytes(const struct request *r) {
     if (r->multi == NULL)
         return stats_command_bytes(r->argc, r->argv);
     const struct multi_batch *batch = r->multi;
-    uint64_t bytes = sizeof "*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n" - 1;
+    uint64_t bytes = batch->is_pipeline ? 0 : sizeof "*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n" - 1;
     for (unsigned i = 0; i < batch->count; i++)
         bytes += stats_command_bytes(batch->items[i].argc, batch->items[i].argv);
     return bytes;

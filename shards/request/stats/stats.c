@@ -291,9 +291,11 @@ ATTR_NOINLINE void stats_record_time(struct shard *shard, const struct request *
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
                                  uint64_t ticks) {
     shard_assert_baton(shard); /* I3 */
+    bool is_part = UNLIKELY(r->flags & (REQUEST_IS_PART | REQUEST_IS_UNCOUNTED));
+    if (is_part && (r->flags & REQUEST_IS_UNCOUNTED))
+        return;
     struct command_delta *command = stats_get_delta(shard->stats, r->command->id);
     unsigned error = 0;
-    bool is_part = UNLIKELY(r->flags & REQUEST_IS_PART);
     if (!is_part)
         stats_add_to_histogram(shard->stats, command, ticks);
     if (!is_part || r->to.part == 0) { /* I1 */

@@ -23,6 +23,8 @@ enum suspend_reason {
     SUSPEND_PAUSE,        /* CLIENT PAUSE (client_pause.h) */
     SUSPEND_FAILOVER,     /* a failover or a shutdown waits for replicas (gate.h) */
     SUSPEND_HOLD,         /* a transaction is about to change the rules of admission (client_pause.h) */
+    SUSPEND_SOLO,         /* another connection has a solo (route/solo.h) */
+    SUSPEND_SOLOIST,      /* the connection's own solo has not been granted yet */
     SUSPEND_WRITE_BUFFER, /* writes are paused on all shards, for example by a full buffer (gate.h) */
     SUSPEND_RECLAIM,      /* eviction is behind (memory_reclaim.h) */
     SUSPEND_SUBSCRIBERS,  /* a transaction has counted the shard's subscribers (publish_txn.h) */

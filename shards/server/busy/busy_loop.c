@@ -20,6 +20,7 @@
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/route.h"
+#include "shards/frontend/route/route_wait.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/role/replication.h"
@@ -82,6 +83,8 @@ static bool must_wait(const struct conn *conn, const struct command *command) {
 static bool serve_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
     if (!reply_has_capacity(conn) || busy_is_caller(shard->server, conn)) /* a reply resumes it */
+        return false;
+    if (route_wait_for_watch(conn, parsed->command, true))
         return false;
     if (!parsed->command && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;

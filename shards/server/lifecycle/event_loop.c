@@ -44,6 +44,7 @@
 #include "shards/frontend/clients/accept.h"
 #include "shards/frontend/clients/conn_move.h"
 #include "shards/frontend/route/route.h"
+#include "shards/frontend/route/solo.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/pubsub/reply_watch.h"
@@ -159,7 +160,7 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     if (shard->aof)
         at_ns = MIN_OF(aof_next_ns(shard), at_ns);
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_FAILOVER) ||
-        conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard) ||
+        conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard) || solo_has_work(shard) ||
         intake_has_deadlines(shard) || !link_is_empty(&shard->wait_queue->due_txns))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
     if (intake_wait_is_running(shard)) /* nobody wakes the shard when a script becomes busy */
@@ -370,6 +371,8 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     event_loop_exchange(shard);
     if (UNLIKELY(txn_borrow_is_due(shard->borrowers)))
         event_loop_run_borrowers(shard);
+    if (solo_has_work(shard))
+        solo_run(shard);
     intake_end_pass(shard);
     event_loop_run_background(shard);
     event_loop_flush(shard);

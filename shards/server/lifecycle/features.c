@@ -46,6 +46,7 @@
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/audience.h"
 #include "shards/frontend/route/prefetch.h"
+#include "shards/frontend/route/solo.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/subscriber_index.h"

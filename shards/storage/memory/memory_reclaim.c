@@ -262,8 +262,8 @@ bool memory_reclaim_must_wait(struct eviction *eviction, struct conn *conn, cons
     if (eviction_fits(eviction, 0) || !eviction_is_allowed(eviction) || busy_is_any(eviction->shard->server))
         return false;
     (void)memory_reclaim_start(eviction);
-    bool is_observer = shard_conn_of(conn)->can_receive_pushes || command->scope == SCOPE_NODE ||
-                       command->scope == SCOPE_ALL;
+    bool is_observer = (shard_conn_of(conn)->can_receive_pushes && !conn_is_in_short_pipeline(conn)) ||
+                       command->scope == SCOPE_NODE || command->scope == SCOPE_ALL;
     bool is_first_wait = reclaim->state == RECLAIM_RUNNING &&
                          shard_conn_of(conn)->reclaim_command != conn->activity.commands + 1;
     if (!reclaim_is_active(reclaim) ||

@@ -123,16 +123,16 @@ def test_a_script_that_no_longer_needs_other_shards_stops_borrowing(wide):
     script = unique(WRITES)
     assert wide("EVAL", script, 1, home, other) == 1
     with counting(wide) as counted:
-        assert wide.pipeline(*[("EVAL", script, 1, home, home)] * 3 * CREDIT) == [1] * 3 * CREDIT
+        assert [wide("EVAL", script, 1, home, home) for _ in range(3 * CREDIT)] == [1] * 3 * CREDIT
     assert (counted.borrowers, counted.rollbacks) == (CREDIT, 0)
 
 
 @pytest.mark.not_with("flash", reason="counts borrowers or rollbacks, but a script borrows each undeclared key that is cold")
 def test_a_script_without_declared_keys_runs_on_the_owner_of_its_argument(wide):
     script, keys = unique("return redis.call('incr', ARGV[2])"), keys_on(range(64))
-    assert wide.pipeline(*[("EVAL", script, 0, "word", key) for key in keys]) == [1] * 64
+    assert [wide("EVAL", script, 0, "word", key) for key in keys] == [1] * 64
     with counting(wide) as counted:
-        assert wide.pipeline(*[("EVAL", script, 0, "word", key) for key in keys]) == [2] * 64
+        assert [wide("EVAL", script, 0, "word", key) for key in keys] == [2] * 64
     assert (counted.borrowers, counted.rollbacks) == (0, 0)
     assert wide("EVAL", script, 0, "word").startswith("ERR")
 
@@ -164,7 +164,8 @@ def test_predicted_keys_are_taken_before_the_script_begins(new_server, script):
 @pytest.mark.parametrize("pattern, messages", [("same keys", 13), ("words in KEYS", 2)])
 def test_predicted_keys_take_the_messages_of_declared_ones(new_server, pattern, messages):
     client, (script, arguments, reply) = new_server(shards=16).client(), PATTERNS[pattern]
-    client.pipeline(*[("EVAL", script, *arguments(i)) for i in range(2 * CREDIT)])
+    for i in range(2 * CREDIT):
+        client("EVAL", script, *arguments(i))
     with counting(client) as counted:
         assert [client("EVAL", script, *arguments(i)) for i in range(100, 120)] == [reply] * 20
     assert (counted.borrowers, counted.rollbacks) == (0, 0) and counted.messages <= 20 * (messages + 1)
@@ -175,7 +176,8 @@ def test_a_wrong_prediction_is_corrected(new_server):
     """The script stops using a predicted key, and later uses a declared key for the first time."""
     client, (first, second, declared) = new_server(shards=4, args={"move-clients": "no"}).client(), keys_on([1, 2, 3], 4)
     script = f"if ARGV[1] == 'both' then redis.call('incr', '{second}') end return redis.call('incr', ARGV[1] == 'new' and KEYS[1] or '{first}')"
-    client.pipeline(*[("EVAL", script, 1, declared, word) for word in ["both"] * 50 + ["one"] * 300])
+    for word in ["both"] * 50 + ["one"] * 300:
+        client("EVAL", script, 1, declared, word)
     with counting(client) as counted:
         assert client("EVAL", script, 1, declared, "one") == 351
     assert counted.txns == 0 and client("EVAL", script, 1, declared, "new") == 1

@@ -85,8 +85,9 @@ def test_only_a_write_that_closes_a_remote_bucket_is_retried(new_server):
     create_rule(client)
     create_rule(client, "{t}source", "{t}dest")
     with counting(client) as inside:
-        run(client, [f"TS.ADD {SOURCE} 1 1", f"TS.ADD {SOURCE} 9 2", f"TS.ADD {SOURCE} 5 4", f"TS.GET {FAR}",
-                     "TS.ADD {t}source 1 1", "TS.ADD {t}source 11 1", "TS.GET {t}dest LATEST"])
+        for command in [f"TS.ADD {SOURCE} 1 1", f"TS.ADD {SOURCE} 9 2", f"TS.ADD {SOURCE} 5 4", f"TS.GET {FAR}",
+                        "TS.ADD {t}source 1 1", "TS.ADD {t}source 11 1", "TS.GET {t}dest LATEST"]:
+            run(client, [command])
     assert (inside.stopped, inside.txns) == (set(), 0)
     with counting(client) as closing:
         assert client.pipeline(f"TS.ADD {SOURCE} 10 8", f"TS.GET {FAR}", f"TS.GET {FAR} LATEST") == [10, [0, "7"], [10, "8"]]

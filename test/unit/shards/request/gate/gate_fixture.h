@@ -62,6 +62,9 @@ static void set_state(enum gate_reason reason, bool is_on) {
         is_on ? client_pause_begin(shard, INT64_MAX, reason == GATE_PAUSE_ALL) : client_pause_end(shard);
         break;
     case GATE_HOLD: (is_on ? client_pause_hold : client_pause_release)(shard); break;
+    case GATE_SOLO:
+        client_pause_set_solo(shard, is_on ? CLIENT_PAUSE_SOLO_GRANTED : CLIENT_PAUSE_NO_SOLO);
+        break;
     case GATE_KEYS_MOVING:
     case GATE_SLOTS_MOVING:
         gate_pause_keys(shard, is_on ? is_any_key : NULL, is_on && reason == GATE_SLOTS_MOVING);

@@ -161,6 +161,9 @@ static unsigned promise(enum gate_reason reason, struct work work, struct sample
         if (work.caller == GATE_FOR_UNBLOCKED)
             return waits_if(sample.writes);
         return waits_if(is_new || work.stage == STAGE_RESTARTED || work.caller == GATE_FOR_DELAYED);
+    case GATE_SOLO: /* No other client, and no primary, begins to use data. The solo's writes serve blocked clients. */
+        return waits_if((is_new || work.caller == GATE_FOR_RETRY || work.caller == GATE_FOR_PRIMARY) &&
+                        (sample.propagates || sample.reads));
     case GATE_KEYS_MOVING:
     case GATE_SLOTS_MOVING: /* No command changes the keys. The migration's own work goes on. */
         return waits_if(adds_to_stream(work, sample) &&

@@ -1,0 +1,326 @@
+/* route_stretch.c: predicts the waits of a pipeline, and starts its stretch.
+ *
+ * A wait that is predicted in vain costs only time. One that is missed divides the pipeline, so each new wait of the
+ * router needs its line here.
+ *
+ * Some commands are *boundaries*, which no stretch crosses. WAIT blocks in Redis too, and commands such as SAVE,
+ * MIGRATE and VADD are slow by nature.
+ *
+ *   I1  Input is looked through once, however often its connection waits. The result is kept until more arrives.
+ *   I2  A stretch that has been found stays as it is until it has begun, so a client that keeps sending gets on.
+ *   I3  A stretch begins when all earlier commands of its connection have been answered. */
+#include "shards/frontend/route/route_stretch.h"
+
+#include "shards/execute/acl/acl_enforce.h"
+#include "shards/execute/scripts/scripting.h"
+#include "shards/execute/txn/multi.h"
+#include "shards/execute/txn/txn_retry.h"
+#include "shards/frontend/route/admission.h"
+#include "shards/frontend/route/audience.h"
+#include "shards/frontend/route/pipeline_reader.h"
+#include "shards/frontend/route/prefetch.h"
+#include "shards/frontend/route/route.h"
+#include "shards/frontend/route/route_stretch_txn.h"
+#include "shards/frontend/route/route_wait.h"
+#include "shards/frontend/route/solo.h"
+#include "shards/request/inflight/linked_keys.h"
+#include "shards/request/inflight/multi_batch.h"
+#include "shards/request/inflight/request_keys.h"
+#include "shards/request/waiting/busy.h"
+#include "shards/search/definitions/definitions.h"
+#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
+
+enum { STRETCH_TRIAL_COMMANDS = 256 }; /* see route_stretch_look_ahead */
+
+/* What a command, or an EXEC with its commands, means to its pipeline. */
+enum stretch_trait {
+    STRETCH_USES_DATA = 1 << 0,     /* it uses keys, or publishes */
+    STRETCH_USES_CHANNELS = 1 << 1, /* it subscribes or counts subscribers, which matters only beside data */
+    STRETCH_IS_LATE = 1 << 2,       /* it may take its place after those of the commands before it */
+    STRETCH_HOLDS_LATER = 1 << 3,   /* the commands after it wait for it */
+    STRETCH_IS_BOUNDARY = 1 << 4,
+    STRETCH_COUNTS = STRETCH_USES_DATA | STRETCH_USES_CHANNELS,
+};
+
+struct stretch_search {
+    struct shard *shard;
+    const struct conn *conn;
+    bool has_rare_waits; /* even a simple command may have to wait */
+    unsigned command_count;
+    int db;
+    bool is_queueing, has_old_queue; /* MULTI is open; it was so before the first command */
+    unsigned queued_traits;
+    bool has_watch, has_script;
+    bool has_any_wait;
+
+    /* Since the last boundary. */
+    struct shard_conn_stretch found;
+    bool has_data;
+    bool has_wait;   /* a wait has followed a command that counts */
+    bool is_divided; /* another such command has followed that wait */
+    bool is_final;   /* a boundary has ended the stretch */
+};
+
+/* ---- single commands ---- */
+
+static unsigned stretch_find_use(const struct command *command) {
+    if (command->scope == SCOPE_NODE)
+        return 0;
+    if (route_is_push(command) || command->attempt == ATTEMPT_COUNTS_SUBSCRIBERS)
+        return STRETCH_USES_CHANNELS;
+    if (command->scope == SCOPE_CONN && !command_has(command, TRAIT_FINDS_KEYS))
+        return 0;
+    bool uses_data = (command->flags & (CMD_READONLY | CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)) ||
+                     multi_action_of(command) == MULTI_WATCHES;
+    return uses_data ? STRETCH_USES_DATA : 0;
+}
+
+static bool stretch_is_denied(const struct stretch_search *search, const struct conn_request *p) {
+    return UNLIKELY(search->conn->acl_user_id != 0) &&
+           (!search->conn->is_authenticated ||
+            acl_enforce_would_deny(
+                search->shard, search->conn,
+                &(struct acl_request){ACL_CONTEXT_TOPLEVEL, p->command, p->argc, p->argv, search->db}));
+}
+
+/* True if the command may be started again (txn_retry.h), or waits for a script to be loaded. */
+static bool stretch_may_retry(const struct stretch_search *search, const struct conn_request *p) {
+    struct shard *shard = search->shard;
+    const struct command *command = p->command;
+    if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND)
+        return txn_retry_is_possible(shard) &&
+               ((command_has(command, TRAIT_KEY_PATTERNS) && request_finds_keys(command, p->argc, p->argv)) ||
+                linked_keys_find(shard, command, p->argc, p->argv) >= LINKED_REMOTE);
+    if (stretch_is_denied(search, p)) /* it must not be compiled, but the pipeline may log in before it */
+        return true;
+    if (!txn_retry_is_possible(shard))
+        return scripting_must_wait(shard, command, p->argc, p->argv);
+    struct scripting_plan plan = scripting_plan(shard, command, p->argc, p->argv);
+    return plan.retry_subject != 0 && !plan.needs_all_shards;
+}
+
+/* The traits that a command has inside and outside MULTI. */
+static unsigned stretch_find_traits(const struct stretch_search *search, const struct conn_request *p) {
+    const struct command *command = p->command;
+    unsigned traits = stretch_find_use(command);
+    if (command_is_ordered(command) || definitions_takes(search->conn, command) ||
+        stretch_may_retry(search, p))
+        return traits | STRETCH_IS_LATE | STRETCH_HOLDS_LATER;
+    bool follows_events = UNLIKELY(search->shard->engine.ops.on_event != NULL) &&
+                          (command->flags & CMD_MAY_REPLICATE) && command->group != GROUP_SCRIPTING;
+    return traits | (follows_events ? STRETCH_IS_LATE : 0);
+}
+
+/* What a queued command adds to the traits of its EXEC: see plan.sets_wait_position. */
+static unsigned stretch_find_queued_traits(const struct stretch_search *search,
+                                           const struct conn_request *p) {
+    unsigned traits = stretch_find_traits(search, p);
+    bool emits_events = search->shard->engine.ops.on_event != NULL;
+    if (emits_events && (p->command->flags & CMD_MAY_REPLICATE))
+        traits |= STRETCH_IS_LATE;
+    bool holds_later = (traits & STRETCH_IS_LATE) || p->command->scope == SCOPE_CONN ||
+                       (p->command->flags & CMD_ADMIN) || command_has(p->command, TRAIT_USES_FIELDSET);
+    return traits | (holds_later ? STRETCH_HOLDS_LATER : 0);
+}
+
+static unsigned stretch_find_own_traits(const struct stretch_search *search, const struct conn_request *p) {
+    const struct command *command = p->command;
+    if ((command->flags & CMD_NO_MULTI) || route_is_migrate(search->conn, command) ||
+        (command->scope == SCOPE_CONN && (command->flags & CMD_BLOCKING)))
+        return STRETCH_IS_BOUNDARY;
+    unsigned traits = stretch_find_traits(search, p);
+    if (route_wait_holds_later(&(struct request){.command = command, .argc = p->argc, .argv = p->argv}))
+        traits |= STRETCH_HOLDS_LATER;
+    return traits | (command_has(command, TRAIT_WAITS_UNORDERED) ? STRETCH_IS_BOUNDARY : 0);
+}
+
+/* ---- the pipeline ---- */
+
+static unsigned stretch_take_exec_traits(struct stretch_search *search) {
+    unsigned traits = search->queued_traits;
+    const struct multi_batch *queue = search->has_old_queue ? multi_queued(search->conn) : NULL;
+    for (unsigned i = 0; queue != NULL && i < queue->count; i++) {
+        const struct multi_batch_item *item = &queue->items[i];
+        traits |= stretch_find_queued_traits(
+            search, &(struct conn_request){.command = item->command, .argc = item->argc, .argv = item->argv});
+    }
+    return traits;
+}
+
+/* True if admission makes the command wait for the earlier ones. */
+static bool stretch_waits_for_admission(const struct stretch_search *search, const struct conn_request *p,
+                                        bool is_queued) {
+    struct shard *shard = search->shard;
+    if ((search->has_watch && route_wait_unwatches(p->command)) ||
+        (search->has_script && stretch_is_denied(search, p)))
+        return true;
+    return memory_limits_is_any_set(shard) &&
+           admission_may_wait_for_memory(shard, search->db, p->command, is_queued,
+                                         search->conn->in_flight + search->command_count);
+}
+
+/* Returns the traits of the pipeline's next command, which is valid, and follows the state of the connection. */
+static unsigned stretch_take_traits(struct stretch_search *search, const struct conn_request *p) {
+    const struct command *command = p->command;
+    enum multi_action action = multi_action_of(command);
+    bool is_queued = search->is_queueing && !command_has(command, TRAIT_NOT_QUEUED);
+    unsigned traits = stretch_waits_for_admission(search, p, is_queued) ? STRETCH_IS_LATE : 0;
+    search->db = multi_db_after(search->shard, command, p->argv, search->db);
+    search->has_script |= command->group == GROUP_SCRIPTING || action == MULTI_EXECUTES;
+    search->has_watch |= action == MULTI_WATCHES;
+    if (is_queued) {
+        search->queued_traits |= stretch_find_queued_traits(search, p);
+        return traits;
+    }
+    traits |=
+        action == MULTI_EXECUTES ? stretch_take_exec_traits(search) : stretch_find_own_traits(search, p);
+    if (action == MULTI_EXECUTES || action == MULTI_DISCARDS) {
+        search->is_queueing = search->has_old_queue = false;
+        search->queued_traits = 0;
+    }
+    search->is_queueing |= action == MULTI_OPENS;
+    return traits;
+}
+
+static bool stretch_is_needed(const struct stretch_search *search) {
+    return search->is_divided && search->has_data;
+}
+
+static void stretch_add(struct stretch_search *search, const struct conn_request *p, unsigned traits) {
+    struct shard_conn_stretch *found = &search->found;
+    search->has_any_wait |= (traits & (STRETCH_IS_LATE | STRETCH_HOLDS_LATER)) != 0;
+    search->has_wait |= found->first_offset != 0 && (traits & STRETCH_IS_LATE);
+    if (traits & STRETCH_COUNTS) {
+        search->has_data |= (traits & STRETCH_USES_DATA) != 0;
+        search->is_divided = search->has_wait;
+        found->last_offset = conn_input_offset_after(search->conn, p);
+        found->is_last_late = (traits & STRETCH_IS_LATE) != 0;
+        if (found->first_offset == 0)
+            found->first_offset = found->last_offset;
+    }
+    search->has_wait |= found->first_offset != 0 && (traits & STRETCH_HOLDS_LATER);
+    if (LIKELY(!(traits & STRETCH_IS_BOUNDARY)))
+        return;
+    search->is_final = stretch_is_needed(search);
+    if (search->is_final)
+        return;
+    *found = (struct shard_conn_stretch){};
+    search->has_data = search->has_wait = search->is_divided = false;
+}
+
+/* Looks through the pipeline from a command of the current window, and records the result in the connection. */
+static void stretch_find(struct shard *shard, struct conn *conn, const struct conn_request *first) {
+    struct shard_conn *state = shard_conn_of(conn);
+    struct stretch_search search = {.shard = shard,
+                                    .conn = conn,
+                                    .has_rare_waits = shard->engine.ops.on_event != NULL ||
+                                                      conn->acl_user_id != 0 ||
+                                                      memory_limits_is_any_set(shard),
+                                    .db = multi_db(conn),
+                                    .is_queueing = state->is_queueing,
+                                    .has_old_queue = state->is_queueing};
+    struct pipeline_reader reader;
+    pipeline_reader_init(&reader, conn, first);
+    for (const struct conn_request *p; (p = pipeline_reader_next(&reader)) != NULL; search.command_count++) {
+        if (search.is_final)
+            continue;
+        if (p->is_simple && !search.has_rare_waits && !search.is_queueing)
+            stretch_add(&search, p, STRETCH_USES_DATA);
+        else if (p->command != NULL && command_arity_ok(p->command, p->argc))
+            stretch_add(&search, p, stretch_take_traits(&search, p));
+    }
+    search.found.has_few_commands = search.command_count < CONN_WINDOW;
+    state->route.stretch = stretch_is_needed(&search) ? search.found : (struct shard_conn_stretch){};
+    state->route.searched_bytes = conn->activity.net_in_bytes; /* I1 */
+    state->route.later_kinds = (uint16_t)reader.needs;
+    state->route.looks_ahead |= search.has_any_wait && conn_is_in_short_pipeline(conn);
+    pipeline_reader_deinit(&reader);
+}
+
+/* True if the input has not been looked through, and may be. */
+static bool stretch_is_unknown(const struct conn *conn) {
+    const struct shard_conn *state = shard_conn_of(conn);
+    const struct conn_window *window = &conn->host->window;
+    return window->pipeline->is_short && state->route.searched_bytes != conn->activity.net_in_bytes &&
+           state->route.stretch.last_offset == 0 && state->solo == NULL && /* I2 */
+           (window->count > 1 || window->pipeline->unparsed.len != 0);
+}
+
+ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct conn *conn) {
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    struct conn_window *window = &conn->host->window;
+    if (route->stretch.last_offset != 0 &&
+        route->stretch.last_offset < conn_input_offset_after(conn, window->requests))
+        route_stretch_forget(conn); /* the stretch's commands have been refused */
+    if (stretch_is_unknown(conn))
+        stretch_find(shard, conn, window->requests);
+    for (int i = 0; route->stretch.last_offset != 0 && i < window->count; i++)
+        window->requests[i].is_simple = false;
+    bool has_later = window->pipeline->is_short && window->pipeline->unparsed.len != 0;
+    return has_later ? route->later_kinds & AUDIENCE_KINDS & ~(unsigned)AUDIENCE_ANNOUNCES : 0;
+}
+
+unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsigned needs) {
+    const struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    if (!conn->host->window.pipeline->is_short && LIKELY(route->stretch.last_offset == 0))
+        return 0;
+    if (!(needs & (PREFETCH_NEEDS_ROUTING | PREFETCH_NEEDS_TIMING)) && !route->looks_ahead &&
+        conn->activity.commands > STRETCH_TRIAL_COMMANDS)
+        return 0;
+    return stretch_check_window(shard, conn);
+}
+
+void route_stretch_forget(struct conn *conn) {
+    shard_conn_of(conn)->route.stretch = (struct shard_conn_stretch){};
+    shard_conn_of(conn)->route.searched_bytes = 0;
+}
+
+/* ---- beginning ---- */
+
+/* Returns true after suspending the connection, for the waits that must come before the stretch. */
+static bool stretch_waits_first(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+    const struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    if (!reply_order_is_idle(&conn->order)) { /* I3 */
+        conn->wait_position = conn->order.next;
+        return true;
+    }
+    if (audience_postpone_input(shard, conn, route->later_kinds, route->stretch.last_offset))
+        return true;
+    if (!memory_limits_is_any_set(shard) ||
+        !memory_limits_must_wait(shard, multi_db(conn), conn, parsed->command, true))
+        return false;
+    route_stretch_forget(conn); /* once eviction has caught up, there may be no other wait */
+    return true;
+}
+
+ATTR_NOINLINE static bool stretch_begin(struct shard *shard, struct conn *conn,
+                                        const struct conn_request *parsed, const struct request *r) {
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    uint64_t offset = conn_input_offset_after(conn, parsed);
+    route->looks_ahead = true;
+    if (offset < route->stretch.first_offset || busy_is_any(shard->server))
+        return false;
+    if (offset >= route->stretch.last_offset) { /* the other commands have been refused */
+        route_stretch_forget(conn);
+        return false;
+    }
+    if (stretch_waits_first(shard, conn, parsed) ||
+        (!route->stretch.needs_solo && route_stretch_txn_begin(shard, conn, parsed, r)))
+        return true;
+    solo_begin(shard, conn, &route->stretch);
+    route_stretch_forget(conn);
+    return true;
+}
+
+bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
+                            const struct request *request) {
+    if (solo_includes(conn, parsed))
+        return solo_postpone(shard, conn);
+    /* A window of simple commands comes here only if memory is short. */
+    if (UNLIKELY(memory_limits_is_any_set(shard)) && stretch_is_unknown(conn) &&
+        !eviction_has_headroom(memory_limits_of(shard, multi_db(conn)), 0))
+        stretch_find(shard, conn, parsed);
+    return UNLIKELY(shard_conn_of(conn)->route.stretch.last_offset != 0) &&
+           stretch_begin(shard, conn, parsed, request);
+}

@@ -1,0 +1,36 @@
+/* route_stretch.h: keeps other clients out of a short pipeline in which a command must wait.
+ *
+ * The commands of a short pipeline normally share one multicast (route.c). A wait (route_wait.h) would divide them, and
+ * so would a command that may take a later place, such as a script that is retried. That matters only between two
+ * commands on data:
+ *
+ *   HELLO 3; SELECT 1; GET a; DEL a     the wait comes before all data
+ *   INFO; CLIENT LIST; CONFIG GET save  there is no data
+ *   HGETALL k; INFO; DEL k              another client's HINCRBY would be lost
+ *   FCALL read 1 k; DEL k               likewise
+ *
+ * So the router looks through a pipeline before it begins. In the last two cases, the commands from the first on data
+ * to the last are a *stretch*. A stretch runs as one transaction on its keys if that gives the same results
+ * (route_stretch_txn.h), and otherwise as a solo (solo.h).
+ *
+ * Only on the own thread of the connection's shard. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+
+/* Call for each window that has a command that is not simple, or that is not the last of its pipeline. `needs` are
+ * those of its commands (prefetch.h). Sends the commands of a stretch to the slow path. Returns the enum audience_kind
+ * bits of later windows, because a short pipeline must wait for its audience before it begins.
+ *
+ * Looking into later windows parses them twice, which GET and SET cannot afford. So a pipeline that begins with a whole
+ * window of such commands is looked through only among a connection's first few hundred commands, or once one of its
+ * commands has had to wait. That command may wait in the middle of its pipeline. */
+unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsigned needs);
+
+/* Call for an admitted command that is about to be routed as `request`. Returns true if it must stay in the input,
+ * because it begins a stretch. The connection is resumed when its turn has come, or the stretch has run. */
+bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
+                            const struct request *request);
+
+/* Has the connection's remaining input looked through anew. Any holder of the baton may call it. */
+void route_stretch_forget(struct conn *conn);

@@ -1,0 +1,46 @@
+/* solo.h: lets one connection run a part of its input while the other clients wait.
+ *
+ * During a *solo*, no shard starts another client's command on keys or channels. The connection's own commands take
+ * their usual ways, with all their waits, so they behave as they always do. Commands such as PING and INFO go on.
+ *
+ *   1. The coordinator sends the request to all shards, in one multicast. So all queue the solos in the same order.
+ *   2. A shard closes its gate for the first in its queue, and *grants* it once all that it has routed is on its way.
+ *      The connection continues when all have, and its commands therefore follow all those.
+ *   3. When the solo is over, a second multicast opens the gates. Each shard lets the clients that have waited run,
+ *      before it grants the next.
+ *
+ * A solo is over when its last command has its place in the serial order. It ends early if its connection blocks, is
+ * paused or closes, or if it proves slow (I6 and I7 of turn.h). While a script is busy, it holds nobody back.
+ *
+ * It costs two messages per shard and delays all clients, so it is the last resort of route_stretch.h. Only on the
+ * shard's own thread. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+
+struct conn_request;
+
+/* One per shard. The fields are private. */
+struct solo_queue {
+    struct link parts; /* oldest first */
+    uint64_t
+        waiters_iteration; /* the iteration in which the clients run that have waited for the last solo */
+};
+
+/* Asks for a solo for the rest of a stretch, and suspends the connection. It must have no solo and no outstanding
+ * reply. */
+void solo_begin(struct shard *shard, struct conn *conn, const struct shard_conn_stretch *stretch);
+
+/* True if the connection has a solo, which may be waiting, and this command of the current window belongs to it. */
+bool solo_includes(const struct conn *conn, const struct conn_request *parsed);
+
+/* For such a command: returns true after suspending the connection, if the solo has not been granted yet. */
+bool solo_postpone(const struct shard *shard, struct conn *conn);
+
+/* False if solo_run need not be called. Otherwise the shard must not sleep for long. */
+static inline bool solo_has_work(const struct shard *shard) {
+    return UNLIKELY(!link_is_empty(&shard->solos->parts));
+}
+
+/* Grants and ends solos. Call it once per iteration, when the outbox has been pushed. */
+void solo_run(struct shard *shard);

@@ -1,0 +1,200 @@
+"""No other client gets into a short pipeline, even if one of its commands has to wait. Redis runs all that one read delivers.
+
+The server is suspended while all clients send. A neighbour on the pipeline's shard then has its command routed directly after the
+pipeline's first, which is where it would run if the pipeline were divided."""
+
+import contextlib
+import signal
+
+import pytest
+from support import stall
+from support.placement import client_on, keys_of
+from support.resp import encode, info_dict
+from support.wait import suspend, wait_until
+
+SHARDS = 4
+NOTHING_IS_SLOW = {"client-turn-us": 100_000, "move-clients": "no"}
+LIBRARY = """#!lua name=pipelines
+redis.register_function('call', function(keys, args) return redis.call(unpack(args)) end)
+redis.register_function('count', function(keys, args) redis.call('SINTERCARD', 2, keys[1], keys[1]) return redis.call('INCR', keys[2]) end)"""
+KEY, OTHER, LIST = (keys_of(shard, SHARDS)[0] for shard in (1, 2, 3))
+INCR = ("INCR", KEY)
+TRANSACTIONS = {
+    "function": [("FCALL", "call", 1, KEY, "GET", KEY)],
+    "function on another shard": [("FCALL", "call", 1, OTHER, "INCR", OTHER)],
+    "undeclared key": [("FCALL", "call", 0, "INCR", OTHER)],
+    "script": [("EVAL", "return redis.call('GET', ARGV[1])", 0, OTHER)],
+    "missing script": [("EVALSHA", "0" * 40, 0)],
+    "patterns": [("SORT", LIST, "GET", OTHER[:-1] + "*")],
+    "time": [("EXPIRE", OTHER, 100), ("TIME",)],
+    "later window": [("HGETALL", "nothing")] * 40 + [("FCALL", "call", 0, "GET", OTHER)],
+}
+SOLOS = {
+    "info": [("INFO", "server")],
+    "config": [("CONFIG", "GET", "hz")],
+    "client": [("CLIENT", "SETNAME", "name")],
+    "pubsub": [("PUBSUB", "CHANNELS")],
+    "keys": [("KEYS", "*")],
+    "scan": [("SCAN", 0)],
+    "randomkey": [("RANDOMKEY",)],
+    "query": [("TS.MGET", "FILTER", "a=b")],
+    "pop that finds data": [("BLPOP", LIST, 0)],
+    "unwatch": [("WATCH", OTHER), ("UNWATCH",)],
+    "function in multi": [("MULTI",), ("FCALL", "call", 0, "GET", OTHER), ("EXEC",)],
+    "function on all keys": [("FCALL", "call", 0, "DBSIZE")],
+    "later window": [("HGETALL", "nothing")] * 40 + [("INFO", "server")],
+}
+
+
+@contextlib.contextmanager
+def suspended(server):
+    suspend(server.process)
+    try:
+        yield
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+
+
+def start(new_server, args=None, shards=SHARDS):
+    server = new_server(shards=shards, args=NOTHING_IS_SLOW | (args or {}))
+    client, neighbour = client_on(server, 0), client_on(server, 0)
+    client("FUNCTION", "LOAD", LIBRARY)
+    client("RPUSH", LIST, *range(10))
+    return server, client, neighbour
+
+
+def counts(client):
+    stats = info_dict(client("INFO", "stats"))
+    return int(stats["pipeline_transactions"]), int(stats["solo_pipelines"])
+
+
+def race(server, client, neighbour, commands):
+    """Sends a pipeline, and increments KEY on the other connection. Returns the pipeline's replies."""
+    with suspended(server):
+        client.send_raw(b"".join(encode(*command) for command in commands))
+        neighbour.send(*INCR)
+    replies = [client.reply() for _ in commands]
+    neighbour.reply()
+    return replies
+
+
+@pytest.mark.parametrize(("cases", "cost"), [(TRANSACTIONS, (1, 0)), (SOLOS, (0, 1))], ids=["transaction", "solo"])
+@pytest.mark.parametrize("args", [{}, {"appendonly": "yes"}], ids=["plain", "aof"])
+def test_no_client_gets_in_at_a_command_that_waits(new_server, cases, cost, args):
+    server, client, neighbour = start(new_server, args)
+    client.pipeline(*[("GET", OTHER)] * 300)  # an old connection
+    for name, commands in cases.items():
+        transactions, solos = counts(client)
+        replies = race(server, client, neighbour, [INCR, *commands, INCR])
+        assert replies[-1] == replies[0] + 1, name
+        assert counts(client) == (transactions + cost[0], solos + cost[1]), name
+
+
+def test_a_single_shard_lets_no_client_in_while_a_reply_waits_for_the_aof(new_server):
+    server, client, neighbour = start(new_server, {"appendonly": "yes"}, shards=1)
+    first, _, last = race(server, client, neighbour, [INCR, ("INFO", "server"), INCR])
+    assert last == first + 1
+
+
+def test_no_client_gets_in_while_memory_is_full(new_server):
+    server, client, _ = start(new_server)
+    neighbour = client_on(server, 0)
+    client("CONFIG", "SET", "maxmemory", 1)
+    with suspended(server):
+        client.send_raw(encode("LPOP", LIST) + encode("SET", OTHER, 1) + encode("LPOP", LIST))
+        neighbour.send("LPOP", LIST)
+    first, refusal, last = (client.reply() for _ in range(3))
+    assert refusal.startswith("OOM") and int(last) == int(first) + 1
+
+
+@pytest.mark.parametrize("commands", [
+    [("HELLO", 2), ("AUTH", "default", "any"), ("CLIENT", "SETNAME", "name"), ("SELECT", 1), INCR, ("INCR", OTHER)],
+    [("INFO",), ("CONFIG", "GET", "hz"), ("CLIENT", "LIST"), ("PUBSUB", "CHANNELS"), ("SLOWLOG", "LEN"), ("DBSIZE",)],
+    [INCR, ("INCR", OTHER), ("INFO", "server"), ("TIME",)],
+    [("WATCH", KEY, OTHER), ("GET", KEY), ("GET", OTHER), ("UNWATCH",)],
+    [INCR, ("BLPOP", LIST, 0)],
+    [INCR, ("WAIT", 0, 0), INCR],
+], ids=["greeting", "monitoring", "data first", "watch", "pop at the end", "wait"])
+def test_a_pipeline_that_no_wait_divides_runs_as_usual(new_server, commands):
+    _, client, _ = start(new_server)
+    client.pipeline(*commands)
+    assert counts(client) == (0, 0)
+
+
+def test_no_client_gets_in_after_watch(new_server):
+    server, client, neighbour = start(new_server)
+    first, *_, last = race(server, client, neighbour, [INCR, ("WATCH", KEY, OTHER), ("MULTI",), INCR, ("EXEC",)])
+    assert last == [first + 1] and counts(client) == (0, 0)
+
+
+@pytest.mark.parametrize("ending", [[("UNWATCH",)], [("MULTI",), ("DISCARD",)], [("MULTI",), ("NOTHING",), ("EXEC",)], [("MULTI",), ("EXEC", "x")]],
+                         ids=["unwatch", "discard", "aborted", "rejected"])
+def test_no_watch_outlasts_the_command_that_ends_it(new_server, ending):
+    _, client, _ = start(new_server)
+    client.pipeline(("WATCH", KEY, OTHER), *ending)
+    assert info_dict(client("INFO", "clients"))["total_watched_keys"] == "0"
+
+
+def test_the_commands_of_a_transaction_are_answered_and_counted_one_by_one(new_server):
+    _, client, _ = start(new_server)
+    client("ACL", "SETUSER", "default", "-exec", "-multi")
+    client("CONFIG", "RESETSTAT")
+    time, increment = ("FCALL", "call", 0, "TIME"), ("FCALL", "call", 0, "INCR", OTHER)
+    before, first, error, second, after = client.pipeline(time, increment, ("INCR", LIST), increment, time)
+    assert (first, second) == (1, 2) and error.startswith("WRONGTYPE")
+    assert [int(part) for part in before] < [int(part) for part in after]
+    stats = info_dict(client("INFO", "commandstats"))
+    assert "cmdstat_exec" not in stats and stats["cmdstat_fcall"].startswith("calls=4,")
+    assert counts(client) == (1, 0) and client("ACL", "LOG") == []
+
+
+@pytest.mark.parametrize("keys", [[LIST], [LIST, OTHER], []], ids=["one owner", "lent", "borrowed"])
+def test_a_blocked_client_is_served_between_two_commands(new_server, keys):
+    _, client, waiter = start(new_server)
+    client("DEL", LIST)
+    waiter.send("BLPOP", LIST, 0)
+    wait_until(lambda: info_dict(client("INFO", "clients"))["blocked_clients"] == "1")
+    call = ("FCALL", "call", len(keys), *keys)
+    assert client.pipeline((*call, "RPUSH", LIST, "job"), (*call, "LLEN", LIST)) == [1, 0]
+    assert waiter.reply()[1] == b"job"
+
+
+def test_a_command_that_blocks_lets_the_others_run(new_server):
+    _, client, neighbour = start(new_server)
+    client.send_raw(encode(*INCR) + encode("BLPOP", OTHER, 0) + encode(*INCR))
+    assert client.reply() == 1
+    assert neighbour(*INCR) == 2 and neighbour("RPUSH", OTHER, "job") == 1
+    assert (client.reply()[1], client.reply()) == (b"job", 3)
+
+
+def test_a_client_that_leaves_lets_the_others_run(new_server):
+    server, client, neighbour = start(new_server, stall.ARGS)
+    client_id = client("CLIENT", "ID")
+    with stall.stalled(server, 3):
+        client.send_raw(encode(*INCR) + encode("SCAN", 0) + encode(*INCR))
+        stall.settle(neighbour)  # commands without data go on
+        neighbour.send("CLIENT", "KILL", "ID", client_id)
+        assert client.is_closed()
+    assert neighbour.reply() == 1 and neighbour("GET", KEY) is None
+
+
+@pytest.mark.parametrize("divider", [(), ("CLIENT", "GETREDIR")], ids=["transaction", "solo"])
+def test_a_slow_pipeline_is_cut(new_server, divider):
+    _, client, neighbour = start(new_server, {"client-turn-us": 20})
+    members = "{" + KEY + "}set"
+    client("SADD", members, *range(10**6, 10**6 + 3000))
+    commands = [("FCALL", "count", 2, members, KEY), *([divider] if divider else [])] * 40
+    client.send_raw(b"".join(encode(*command) for command in commands))
+    assert [client.reply() for _ in commands][::2 if divider else 1] == list(range(1, 41))
+    assert counts(client) == ((0, 1) if divider else (1, 0))
+    assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
+
+
+def test_functions_on_several_slots_of_a_cluster_need_no_solo(new_server):
+    server = new_server(shards=SHARDS, args=NOTHING_IS_SLOW | {"cluster-enabled": "yes"})
+    client = server.client()
+    client("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    wait_until(lambda: b"cluster_state:ok" in client("CLUSTER", "INFO"))
+    client("FUNCTION", "LOAD", LIBRARY)
+    assert client.pipeline(*[("FCALL", "call", 1, key, "INCR", key) for key in "abcdabcd"]) == [1] * 4 + [2] * 4
+    assert counts(client) == (1, 0)
