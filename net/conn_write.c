@@ -49,16 +49,17 @@ static void conn_count_send(struct conn *conn, size_t bytes) {
 }
 
 void conn_withhold_output(struct conn *conn, uint64_t offset) {
-    conn->waiting.is_withheld = offset != CONN_WITHHOLD_NONE;
+    conn->waiting.is_restricted = offset != CONN_WITHHOLD_NONE || conn->waiting.has_gap;
     conn->waiting.withheld_offset = offset;
     conn_link_output(conn);
 }
 
-/* How many of the next `bytes` of the queue are not withheld. */
+/* How many of the next `bytes` of the queue, which has no gap, are not withheld. */
 static size_t conn_sendable_bytes(const struct conn *conn, size_t bytes) {
     const struct out_queue *queue = &conn->waiting;
-    dcheck(!queue->is_withheld || queue->withheld_offset >= conn->activity.net_out_bytes);
-    return queue->is_withheld ? MIN_OF(queue->withheld_offset - conn->activity.net_out_bytes, bytes) : bytes;
+    dcheck(!queue->is_restricted || queue->withheld_offset >= conn->activity.net_out_bytes);
+    return queue->is_restricted ? MIN_OF(queue->withheld_offset - conn->activity.net_out_bytes, bytes)
+                                : bytes;
 }
 
 /* Sends from the queue. Returns false if the socket is full and a send must be queued to learn when it has room. */
@@ -167,7 +168,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         return false;
     if (UNLIKELY(conn->out.refs != NULL))
         conn_queue_output(conn);
-    if (UNLIKELY(conn->waiting.has_gap || conn->waiting.is_withheld)) {
+    if (UNLIKELY(conn->waiting.is_restricted)) {
         if (conn->waiting.has_gap)
             return conn_close_at_gap(conn);
         if (conn_sendable_bytes(conn, 1) == 0) /* conn_withhold_output reschedules */
@@ -248,7 +249,7 @@ void conn_flush_all(struct conn_host *host, bool may_wait) {
 static void conn_send_early(struct conn *conn) {
     struct conn_host *host = conn->host;
     if (conn->close_asap || conn->close_after_reply || conn->is_input_ended || !conn->is_authenticated ||
-        conn->waiting.count || conn->waiting.is_withheld || conn->out.refs ||
+        conn->waiting.count || conn->waiting.is_restricted || conn->out.refs ||
         conn_output_bytes(conn) > host->output_check_bytes || !io_stream_can_send(&conn->stream))
         return; /* leave it to conn_flush, which checks the limits */
     size_t sent = io_stream_send_now(conn_host_io(host), &conn->stream, buf_bytes(&conn->out));

@@ -28,6 +28,7 @@ void out_queue_push(struct out_queue *queue, struct buf *block) {
     queue->ring[(queue->head + queue->count++) & (queue->cap - 1)] = *block;
     queue->bytes += buf_size(block);
     queue->has_gap |= buf_span_has_gap(buf_span_all(block));
+    queue->is_restricted |= queue->has_gap;
     buf_init(block);
 }
 
@@ -38,8 +39,8 @@ static struct buf take_first(struct out_queue *queue) {
     queue->sent = (struct out_cursor){0};
     if (queue->count == 0) {
         mem_free(queue->ring);
-        *queue =
-            (struct out_queue){.is_withheld = queue->is_withheld, .withheld_offset = queue->withheld_offset};
+        *queue = (struct out_queue){.is_restricted = queue->is_restricted && !queue->has_gap,
+                                    .withheld_offset = queue->withheld_offset};
     }
     return block;
 }

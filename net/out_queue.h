@@ -19,14 +19,13 @@ struct out_cursor {
 struct out_queue {
     struct buf *ring; /* `cap` entries, a power of two */
     uint32_t cap;
-    uint32_t head;          /* the index of the first block */
-    uint32_t count;         /* blocks */
-    size_t bytes;           /* not yet sent */
-    struct out_cursor sent; /* in the first block */
-    bool has_gap;           /* see buf_ref.h; nothing may be sent any more */
-    /* For conn_withhold.h. These two outlast the blocks. */
-    bool is_withheld;
-    uint64_t withheld_offset;
+    uint32_t head;            /* the index of the first block */
+    uint32_t count;           /* blocks */
+    size_t bytes;             /* not yet sent */
+    struct out_cursor sent;   /* in the first block */
+    bool has_gap;             /* see buf_ref.h; nothing may be sent any more */
+    bool is_restricted;       /* by a gap, or else by `withheld_offset`; a flush tests only this */
+    uint64_t withheld_offset; /* see conn_withhold.h; it outlasts the blocks */
 };
 
 void out_queue_deinit(struct out_queue *queue);
