@@ -1,8 +1,8 @@
 /* gate_request.c: removes the reasons that do not concern a request, then looks up the rest in the gate's table.
  *
  *   I1  A connection is on the list of a reason only while is_blocked, that is, while it has a postponed command.
- *   I2  A client cannot observe a hold or a solo. Unlike a paused one, it does not count as blocked, and its commands
- *       run even if it has disconnected.
+ *   I2  A client cannot observe a hold. Unlike a paused one, it does not count as blocked, and its commands run even
+ *       if it has disconnected.
  *   I3  A client that leaves during a pause that Redis has too loses its waiting commands, as in Redis. Behind any
  *       other wait they run, because Redis would have run them, and the client may only have ended its input. The
  *       exception is a blocking pop with nothing after it: its element would be lost, and stays in its key instead. */
@@ -110,7 +110,7 @@ static struct gate_wait choose_wait(uint32_t waits, const struct command *comman
     if (waits & GATE_BIT(GATE_HOLD))
         return (struct gate_wait){SUSPEND_HOLD, CONN_NOT_POSTPONED}; /* I2: a hold cannot be observed */
     if (waits & GATE_BIT(GATE_SOLO))
-        return (struct gate_wait){SUSPEND_SOLO, CONN_NOT_POSTPONED};
+        return (struct gate_wait){SUSPEND_SOLO, postponement};
     return (struct gate_wait){SUSPEND_MIGRATION, postponement};
 }
 
