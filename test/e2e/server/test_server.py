@@ -103,8 +103,9 @@ def test_command_docs_are_not_empty(client):
 
 @pytest.mark.smoke
 def test_time_returns_the_current_time(client):
+    before = int(time.time())
     seconds, micros = client("TIME")
-    assert abs(int(seconds) - time.time()) < 5
+    assert before <= int(seconds) <= time.time()
     assert 0 <= int(micros) < 1000000
 
 
