@@ -23,7 +23,9 @@ PROGRAMS = FAULT_EVERY * len(Fault) // 2  # so two configurations in a row have 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("shards", "backend", "first_seed"), [(2, "io_uring", 0), (16, "io_uring", PROGRAMS), (4, "epoll", 2 * PROGRAMS)])
+@pytest.mark.parametrize(("shards", "backend", "first_seed"), [
+    pytest.param(2, "io_uring", 0, marks=pytest.mark.long_tier("the others have each fault and backend")),
+    (16, "io_uring", PROGRAMS), (4, "epoll", 2 * PROGRAMS)])
 def test_no_outcome_is_common_that_is_rare_on_redis(live_reference, new_server, shards, backend, first_seed):
     with Judge(new_server(start=False).program, live_reference.program, shards, backend) as judge:
         for seed in range(first_seed, first_seed + PROGRAMS):

@@ -106,6 +106,7 @@ def test_a_power_cut_discards_unsynced_data(disk):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("policy", "cuts", "seconds_max")
 @pytest.mark.parametrize("policy, cuts, seconds_max", [("always", 3, 0.8), ("everysec", 2, 3.2)], ids=["always", "everysec"])
 def test_state_after_a_power_cut_is_consistent_with_the_history(history_program, disk, new_disk_server, policy, cuts, seconds_max, long):
     """always: every acknowledged write survives. everysec: a point-in-time state at most about two seconds old
@@ -215,6 +216,7 @@ def test_a_power_cut_during_a_long_script_loses_at_most_two_seconds(disk, new_di
     assert not lost or lost[-1] - lost[0] < EVERYSEC_LOSS_SECONDS + 2 * probe.seconds()
 
 
+@pytest.mark.axes("streams")
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_the_unapplied_writes_of_a_replica_survive_a_power_cut_under_always(disk, new_server, new_disk_server, streams):
     """A shard begins to write only when its last write is fsynced, so the second value in a segment proves the first."""

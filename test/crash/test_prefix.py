@@ -104,6 +104,7 @@ def test_a_promotion_keeps_a_prefix_of_a_pipeline(new_server, is_one_read):
 # ---- a client that waits for each reply ----
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["everysec", "always"])
 def test_a_copy_has_a_prefix_with_all_that_preceded_it(new_server, tmp_path, policy):
     """The job's segment is copied before the job, and the queue's afterwards. No marker follows the earlier writes."""
@@ -153,6 +154,7 @@ def test_a_copy_has_a_prefix_while_one_shard_waits_for_its_fsync(new_server, tmp
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.axes("is_listed_early")
 @pytest.mark.parametrize("is_listed_early", [True, False])
 def test_a_copy_during_which_a_rewrite_begins_has_a_prefix(new_server, tmp_path, is_listed_early):
     """The job's segment is copied before the job and the rewrite, and all other files afterwards."""
@@ -178,6 +180,7 @@ def test_a_copy_during_which_a_rewrite_begins_has_a_prefix(new_server, tmp_path,
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.axes("event")
 @pytest.mark.parametrize("event", ["promotion", "crash"])
 def test_a_replica_whose_stream_is_behind_keeps_a_prefix(new_server, event):
     primary = new_server(shards=SHARDS, args=REPLICATION)

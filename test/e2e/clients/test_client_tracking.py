@@ -252,6 +252,7 @@ def used_memory(client):
     return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
+@pytest.mark.axes("count", "length")
 @pytest.mark.parametrize("shards", [1, 16])
 @pytest.mark.parametrize("count, length", [(50_000, 1000), (50, 1 << 20)])
 def test_a_lowered_maxmemory_drops_the_tracking_table_before_the_data(new_server, shards, count, length):

@@ -173,6 +173,7 @@ def test_fin_during_a_busy_script(server, admin):
     assert [reply.code for reply in other] == ["BUSY"]
 
 
+@pytest.mark.axes("fsync")
 @pytest.mark.parametrize("fsync", ["always", "everysec"])
 def test_replies_that_wait_for_the_aof_are_sent_and_shutdown_keeps_earlier_writes(server, new_server, fsync):
     own = new_server(shards=server.shards, backend=server.backend, args={"appendonly": "yes", "appendfsync": fsync})

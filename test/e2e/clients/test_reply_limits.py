@@ -134,7 +134,7 @@ def test_the_monitor_lines_of_one_script_end_at_the_limit(limited):
     assert "later" in monitor.read()
 
 
-@pytest.mark.axes("count")
+@pytest.mark.axes("count", "call")
 @pytest.mark.parametrize("call", ["'PUBLISH', 'news', ARGV[1]", "'INCR', KEYS[1] .. ''"], ids=["messages", "events"])
 @pytest.mark.parametrize("count", [1, 4])
 def test_the_large_messages_of_one_script_take_little_memory(new_server, count, call):
@@ -174,6 +174,7 @@ def receive(client, count):
     return data
 
 
+@pytest.mark.axes("item_count", "reader_count")
 @pytest.mark.parametrize("shards, backend, item_count, reader_count",
                          [(1, "io_uring", 4000, 40), (8, "io_uring", 4000, 60), (1, "io_uring", 1000, 150), (1, "epoll", 1000, 150)],
                          ids=["queued", "from another shard", "short send", "short send with epoll"])

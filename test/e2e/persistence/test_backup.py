@@ -323,6 +323,7 @@ def test_files_are_exchanged_with_redis(new_server):
     assert new_server(args={"preload-file": f"aof:{part}"}).client()("LRANGE", "list", 0, -1) == [b"c"]
 
 
+@pytest.mark.axes("appendonly")
 @APPENDONLY
 def test_a_preload_replaces_the_own_files_once(new_server, tmp_path, flash_dir, appendonly):
     (config := tmp_path / "basalt.conf").touch()
@@ -344,6 +345,7 @@ def test_a_preload_replaces_the_own_files_once(new_server, tmp_path, flash_dir, 
         assert new_server(args={"dir": kept.parent, "appenddirname": kept.name, "appendonly": "yes"}).client()("GET", "lost") == b"1"
 
 
+@pytest.mark.axes("appendonly")
 @APPENDONLY
 def test_a_forgotten_preload_discards_no_saved_write(new_server, tmp_path, appendonly):
     start(client := (server := new_server(args={"appendonly": appendonly})).client())

@@ -59,6 +59,7 @@ def check_loaded(server, saved, passes=1):
     assert client("DEBUG", "DIGEST") == saved.digest and client("FCALL", "one", 0) == 1
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("shards, args", [(1, {}), (4, {}), (16, {}), (3, {"key-placement-prefixes": "key:1 list"})])
 def test_every_shard_reads_a_part_at_startup_and_in_a_reload(new_server, saved, shards, args):
     server = start_with(new_server, saved.rdb, shards=shards, args=ARGS | args)
@@ -92,6 +93,7 @@ def test_an_aof_base_has_an_index(new_server, saved):
         wait_for_info(server.client(), "persistence", "aof_rewrite_in_progress", 0)
 
 
+@pytest.mark.axes("is_diskless")
 @pytest.mark.parametrize("shards, is_diskless", [(4, "no"), (16, "yes")])
 def test_a_replica_verifies_and_loads_in_parallel_and_so_does_its_restart(new_server, saved, shards, is_diskless):
     assert saved.client()("CONFIG", "SET", "repl-diskless-sync", is_diskless) == "OK"
@@ -125,6 +127,7 @@ def move_a_block(rdb):
     return rdb[:at] + bytes([rdb[at] ^ 1]) + rdb[at + 1:]
 
 
+@pytest.mark.axes("edit", "is_refuted")
 @pytest.mark.parametrize("edit, is_refuted", [
     (move_a_block, True),
     (lambda rdb: rdb[:9] + b"\xfa\x04tool\x03yes" + rdb[9:], False),
@@ -155,7 +158,7 @@ def fill_one_value(client, kind, size):
         client.pipeline(*[(kind, "a", *words(i)) for i in range(len(pieces))])
 
 
-@pytest.mark.axes("kind")
+@pytest.mark.axes("kind", "source")
 @pytest.mark.parametrize("kind, shards, source", [
     ("string", 1, "basalt"), ("HSET", 4, "basalt"), ("RPUSH", 16, "redis"), ("compressed", 4, "redis"), ("ZADD", 4, "socket"),
     ("string", 16, "socket"), ("SADD", 1, "redis")])

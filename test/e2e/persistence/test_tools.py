@@ -106,6 +106,7 @@ def test_a_repair_that_fails_leaves_the_original_in_place(tmp_path, monkeypatch)
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
+@pytest.mark.axes("patterns")
 @pytest.mark.parametrize("patterns", [["*.base.rdb"], ["*.base.rdb", "*.seg"]], ids=["base", "base_and_segments"])
 def test_tools_read_files_that_a_crash_has_left_under_their_temporary_names(new_server, tmp_path, patterns):
     """A rewrite writes the manifest first and then renames its files. A start completes the renames."""

@@ -51,6 +51,7 @@ def sha(text):
     return hashlib.sha1(text.encode()).hexdigest()
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{}, AOF], ids=["none", "aof"])
 def test_keys_scripts_and_indexes_return_with_any_shard_count(new_server, args):
     server, client = filled(new_server, args)
@@ -67,6 +68,7 @@ def test_keys_scripts_and_indexes_return_with_any_shard_count(new_server, args):
     assert client("SCRIPT", "EXISTS", sha(loaded), sha(evaluated)) == [1, 0]
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{}, AOF], ids=["none", "aof"])
 def test_allkeys_auto_keeps_what_it_knows_and_fits_into_less_memory(new_server, args):
     server = new_server(args=WARM | AUTO | args)
@@ -125,6 +127,7 @@ def test_shutdown_returns_when_the_file_is_saved(new_server, option):
     assert start(server, is_warm=option != "NOSAVE")("DBSIZE") == (0 if option == "NOSAVE" else COUNT)
 
 
+@pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{}, AOF], ids=["snapshot", "aof"])
 def test_newer_data_files_win(new_server, args):
     """The run in between stands for a server that knows no keys file."""

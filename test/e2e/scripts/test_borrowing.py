@@ -105,6 +105,7 @@ PATTERNS = {
 }  # fmt: skip
 
 
+@pytest.mark.axes("pattern")
 @pytest.mark.parametrize("shards", [16, 64])
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_concurrent_calls_run_about_once(new_server, shards, pattern):
@@ -262,6 +263,7 @@ def test_names_in_two_databases(wide):
     assert (counted.global_stops, counted.rollbacks) == (0, 1)
 
 
+@pytest.mark.axes("tier")
 @pytest.mark.parametrize("tier", [{}, flash.SPILL_ALL], ids=["ram", "flash"])
 def test_names_in_three_databases_under_contention(new_server, tier):
     """Plain commands recall the loans, also while a value of another database is being read."""
@@ -529,6 +531,7 @@ def test_the_wait_for_a_key_is_not_slow(suspended):
     assert [entry for entry in s.other("SLOWLOG", "GET") if entry[3][0] == b"EVAL" and s.held.encode() in entry[3]] == []
 
 
+@pytest.mark.axes("rival")
 @pytest.mark.parametrize("rival", ["none", "reads", "writes"])
 def test_scripts_that_take_keys_in_opposite_orders_all_end(new_server, rival):
     """They move units between accounts, beside plain commands on the same keys."""

@@ -40,6 +40,7 @@ def shards(request):
     return request.param
 
 
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", [LONG_READ, LONG_WRITE], ids=["read", "write"])
 def test_a_long_command_is_killed_without_a_change(new_server, shards, command):
     server, runner, other = start(new_server, shards)
@@ -61,6 +62,7 @@ def test_busy_ends_with_a_command_that_builds_its_reply_in_pieces(new_server):
         assert client("ECHO", 1) == b"1"
 
 
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", ["CLIENT KILL TYPE pubsub", "CLIENT LIST TYPE pubsub", "ACL SETUSER someone"])
 def test_a_busy_transaction_can_run_a_command_that_needs_the_thread_of_every_shard(new_server, command):
     """The transaction can still be killed afterwards."""
@@ -74,6 +76,7 @@ def test_a_busy_transaction_can_run_a_command_that_needs_the_thread_of_every_sha
     assert other("GET", "a") == b"1"
 
 
+@pytest.mark.axes("extra")
 @pytest.mark.parametrize("extra", ["PING", "DBSIZE", "RENAME a a"], ids=["one phase", "global", "lent"])
 def test_a_killed_transaction_loses_its_reads_and_keeps_all_writes(new_server, shards, extra):
     server, runner, other = start(new_server, shards, appendonly="yes")
@@ -86,6 +89,7 @@ def test_a_killed_transaction_loses_its_reads_and_keeps_all_writes(new_server, s
     assert other.pipeline("DEBUG LOADAOF", "MGET a b", "ZCARD copy") == ["OK", [b"1", b"2"], 20000]
 
 
+@pytest.mark.axes("appendonly", "slow")
 @pytest.mark.parametrize("appendonly, slow", [("yes", [SLOW_READ] * 10000), ("no", [SLOW_READ] * 10000),
                                               ("yes", [("EVAL_RO", "while true do end", 1, "bits")])],
                          ids=["short commands", "without the AOF", "script"])
@@ -102,6 +106,7 @@ def test_clients_of_a_shard_that_has_ended_its_part_of_a_busy_transaction_get_bu
     assert other("MGET", *keys) == [b"1"] * 20
 
 
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", [SLOW_READ, ("EVAL_RO", "return redis.call('BITCOUNT', KEYS[1])", 1, "bits")],
                          ids=["commands", "scripts"])
 def test_the_short_commands_of_a_transaction_add_up(new_server, shards, command):
@@ -112,6 +117,7 @@ def test_the_short_commands_of_a_transaction_add_up(new_server, shards, command)
     assert runner.reply()[-1] == KILLED
 
 
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", [LONG_READ, ("EVAL", "for i = 1, 5e5 do end", 0)], ids=["command", "short scripts"])
 def test_ping_is_answered_because_a_busy_command_is_only_load(new_server, shards, command):
     """A sentinel would count BUSY as no reply (Redis 8.8, sentinel.c, sentinelPingReplyCallback)."""
@@ -124,6 +130,7 @@ def test_ping_is_answered_because_a_busy_command_is_only_load(new_server, shards
     server.kill()
 
 
+@pytest.mark.axes("first")
 @pytest.mark.parametrize("first", [LONG_READ, ("EVAL", "while true do end", 0)], ids=["command", "script"])
 def test_one_kill_ends_all_endless_scripts_of_a_transaction(new_server, shards, first):
     """Redis 8.8 needs a SCRIPT KILL for each. Short scripts, and those that have written, run to their end."""
@@ -267,6 +274,7 @@ def test_a_search_in_a_polygon_can_be_killed(new_server):
     assert other("GET", "result") == b"old"
 
 
+@pytest.mark.axes("scan")
 @pytest.mark.parametrize("scan", ["SCAN", "HSCAN h", "SSCAN s", "ZSCAN y"])
 def test_a_scan_with_a_long_pattern_can_be_killed(new_server, shards, scan):
     _, runner, other = start(new_server, shards)
@@ -372,6 +380,7 @@ def kill_transaction(runner, other, commands):
     return wait_until(attempt)
 
 
+@pytest.mark.axes("commands")
 @pytest.mark.parametrize("commands", [["GET a", SLOW_WRITE, "SET a 1"], [("EVAL", "return 1", 0), SLOW_WRITE, "PING"],
                                       [("EVAL", "redis.call('SET', 'a', 1) return redis.call(unpack(ARGV))", 0, *SLOW_WRITE)]],
                          ids=["after a read", "after a script", "in a script"])

@@ -289,7 +289,7 @@ def assert_writes_continue(client, key):
 
 
 @pytest.mark.not_with("flash", reason="reads beside a busy script, when a request that would wait gets BUSY")
-@pytest.mark.axes("before")
+@pytest.mark.axes("before", "fsync", "text")
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 @pytest.mark.parametrize("text", ["", "redis.call('set', KEYS[1], 1) "], ids=["reads", "writes"])
 @pytest.mark.parametrize("before", [0, 100], ids=["new", "known"])  # another shard's thread runs a script only if it was fast before
@@ -320,6 +320,7 @@ def test_writes_concurrent_with_a_busy_script_survive_a_crash(new_server, fsync,
     assert client("GET", "key") is None
 
 
+@pytest.mark.axes("cause")
 @pytest.mark.parametrize("cause", ["metrics", "BGREWRITEAOF"])
 def test_background_messages_do_not_hold_back_markers_during_a_busy_script(new_server, cause):
     """Their messages, a latency probe or the completion of a file operation, wait for the script. Epoch markers do not."""
@@ -419,6 +420,7 @@ def start_forever(new_server, is_function=False, keys=("key",)):
     return runner, others
 
 
+@pytest.mark.axes("family")
 @pytest.mark.parametrize("family", ["SCRIPT", "FUNCTION"])
 def test_an_early_kill_waits_for_the_threshold_on_another_shard(new_server, family):
     runner, (killer, *_) = start_forever(new_server, family == "FUNCTION", keys_of(1, 4)[:1])

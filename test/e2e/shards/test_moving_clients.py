@@ -89,6 +89,7 @@ def test_a_client_keeps_its_state(start, backend):
 
 
 @pytest.mark.smoke
+@pytest.mark.axes("tls")
 @every_backend
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])
 def test_no_command_is_lost_while_clients_move_and_are_killed(start, backend, tls, seed):

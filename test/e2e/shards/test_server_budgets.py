@@ -59,6 +59,7 @@ def test_the_fsyncs_of_all_segments_overlap(new_server):
     assert client("WAITAOF", 1, 0, 0) == [1, 0]
 
 
+@pytest.mark.axes("tag")
 @pytest.mark.parametrize("tag", ["", "{one}"])
 def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
     args = {"appendonly": "yes", "appendfsync": "always", "enable-debug-command": "yes", "disk-stall-timeout": 0}
@@ -76,6 +77,7 @@ def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.axes("owners")
 @pytest.mark.parametrize("owners", [1, 11])
 def test_writes_wait_at_one_limit_for_the_replication_logs(new_server, owners):
     """The logs grow while shard 0 sends no markers. The replica has left, so that no reply waits for it."""

@@ -22,6 +22,7 @@ def in_every_context(client, query):
     return [replies[0], replies[3][0], replies[4]]
 
 
+@pytest.mark.axes("options")
 @pytest.mark.parametrize("shards", SHARDS)
 @pytest.mark.parametrize("options", ["FILTER kind=a GROUPBY kind REDUCE sum", "AGGREGATION sum 100000 FILTER kind=a"])
 def test_a_later_command_of_another_client_overtakes_a_long_query(new_server, shards, options):

@@ -257,6 +257,7 @@ def test_a_write_that_waits_for_a_search_is_redirected_in_a_cluster_failover(new
     assert replica("VISMEMBER", "{v}", "new") == (reply == 1)
 
 
+@pytest.mark.axes("has_waited")
 @pytest.mark.parametrize("has_waited", [False, True])
 def test_a_long_write_is_not_acknowledged_if_the_aof_fails(new_server, seed, has_waited):
     rng = random.Random(seed)
