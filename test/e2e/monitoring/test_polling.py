@@ -49,8 +49,8 @@ def test_the_offset_includes_a_write_without_a_message_to_every_shard(new_server
 
     def is_cheap():
         before = total(client, "messages", "stats_requests")
-        replies = client.pipeline(*["SET a 1", "INFO"] * 3)
-        first, second, third = (int(info_dict(text)["master_repl_offset"]) for text in replies[1::2])
+        replies = [client.pipeline("SET a 1", "INFO")[1] for _ in range(3)]
+        first, second, third = (int(info_dict(text)["master_repl_offset"]) for text in replies)
         assert first < second < third
         return total(client, "messages", "stats_requests") - before < SHARDS
 
