@@ -48,6 +48,7 @@ struct lent_key {
     bool needs_value; /* see cold_needs_values */
     bool is_copy;     /* `entry` is a copy of a cold value, whose stub has stayed in the table */
     bool is_unread;   /* the owner has lent the stub, and left the value to cold_read_lent */
+    bool was_expired; /* by its owner's clock, when `entry` was lent */
     struct lent_uses uses;
     bool is_ready;    /* the owner must serve blocked clients once the key is returned */
     bool has_waiters; /* a client is blocked on the key; set only for a request with several commands */

@@ -68,8 +68,8 @@ void cmd_watch(struct exec *x) {
 static bool exec_has_expired_watch(const struct exec *x, const struct multi_batch *batch) {
     for (unsigned i = 0; i < batch->watched.count; i++) {
         const struct key_ref *key = &batch->watched.items[i];
-        const struct entry *e = lent_set_find(x->lent, key->db, key->name)->entry;
-        if (e != NULL && entry_is_expired(e, x->engine->now_ms))
+        const struct lent_key *lent = lent_set_find(x->lent, key->db, key->name);
+        if (lent->entry != NULL && !lent->was_expired && entry_is_expired(lent->entry, x->engine->now_ms))
             return true;
     }
     return false;

@@ -86,10 +86,11 @@ size_t lend_key_take(struct shard *shard, const struct request *r, struct lent_k
     }
     if (!stays)
         key->entry = keyspace_lend(ks, key->key, key->hash, &key->loan);
+    key->was_expired = key->entry != NULL && entry_is_expired(key->entry, engine->now_ms);
     /* On a replica an expired key is lent, because the primary's commands must see it. During a pause its deletion is
      * left to the handler, since a script may only read. */
-    if (!stays && key->entry != NULL && entry_is_expired(key->entry, engine->now_ms) && reservation != NULL &&
-        !engine->is_replica && !gate_stops_lazy_expiry(shard))
+    if (!stays && key->was_expired && reservation != NULL && !engine->is_replica &&
+        !gate_stops_lazy_expiry(shard))
         lend_key_expire(shard, key, reservation);
     return key->entry != NULL && !entry_is_blessed(key->entry) ? entry_bytes(key->entry) : 0;
 }

@@ -5,7 +5,8 @@ import time
 import pytest
 from support import stall
 from support.placement import client_on, keys_of
-from support.wait import let_time_pass
+from support.shard_streams import follow, node  # noqa: F401
+from support.wait import let_time_pass, wait_until
 
 SHARDS, STALLED = 3, 2
 (EARLY,), (LATE, OTHER) = keys_of(1, SHARDS), keys_of(STALLED, SHARDS, 2)
@@ -86,3 +87,15 @@ def test_a_transaction_that_finds_a_watched_key_expired_is_aborted(server, write
         other.pipeline("MULTI", f"EXISTS {EARLY}", write, "EXEC")
     replies = [client.reply() for _ in outlast_ttl(server, [EARLY], act)]
     assert replies[-1] is None or replies[-1][0] == 1
+
+
+def test_a_key_that_had_expired_before_watch_aborts_nothing_on_a_replica(node):  # noqa: F811
+    """The replica keeps the key until its primary deletes it."""
+    primary = node(shards=1)
+    replica = follow(node(SHARDS), primary)
+    primary("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    primary("SET", EARLY, "v", "PX", 20)
+    wait_until(lambda: replica("DBSIZE") == 1 and replica("EXISTS", EARLY) == 0)
+    lent, borrowed = f"EVAL return(0) 2 {EARLY} {LATE}", f"EVAL \"return redis.call('EXISTS', ARGV[1])\" 0 {LATE}"
+    for line in lent, *[borrowed] * 4:
+        assert replica.pipeline(f"WATCH {EARLY}", "MULTI", line, "EXEC")[-1] == [0]
