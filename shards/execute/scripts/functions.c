@@ -207,6 +207,11 @@ bool functions_has_state(struct shard *shard, struct bytes name) {
     return entry != NULL && cached_has_state(entry->owner);
 }
 
+bool functions_may_publish(struct shard *shard, struct bytes name) {
+    const struct function_index_entry *entry = functions_lookup(shard, &shard->functions->for_attempts, name);
+    return entry != NULL && ((const struct cached_library *)entry->owner)->library->may_publish;
+}
+
 static size_t functions_cache_bytes(const struct functions_cache *cache) {
     return cache->vm != NULL ? script_vm_used_bytes(cache->vm) : 0;
 }

@@ -59,6 +59,9 @@ uint32_t functions_flags(struct shard *shard, struct bytes name);
 /* True if the function exists and its library has state. */
 bool functions_has_state(struct shard *shard, struct bytes name);
 
+/* True if the function exists and its library may publish (script_store_may_publish). */
+bool functions_may_publish(struct shard *shard, struct bytes name);
+
 /* The memory of the shard's VMs. For shard 0 it includes those of the libraries with state. */
 size_t functions_vm_bytes(const struct shard *shard);
 

@@ -268,6 +268,10 @@ static struct script_entry *cache_find_text(const struct script_cache *cache, st
     return NULL;
 }
 
+const struct script_entry *script_cache_peek(const struct script_cache *cache, struct bytes text) {
+    return cache_find_text(cache, text, keyhash_hash(text, cache->engine->hash_seed));
+}
+
 /* Gives a reference to the store's copy of the script. Otherwise returns NULL, with the reason in `error`. */
 static struct script_text *cache_store(const struct script_cache *cache, const struct script_text *script,
                                        bool is_loaded, bool is_replay, struct buf *error) {

@@ -69,3 +69,6 @@ struct script_entry *script_cache_get(struct script_cache *cache, const struct e
 /* Like script_cache_get, for routing an EVAL that has not run yet and may never run. This call does not make the script
  * visible to script_cache_find, and so to EVALSHA. Returns NULL if the source is invalid. */
 struct script_entry *script_cache_prepare(struct script_cache *cache, struct bytes text);
+
+/* The script with this source if the shard has it, else NULL. Compiles nothing. */
+const struct script_entry *script_cache_peek(const struct script_cache *cache, struct bytes text);

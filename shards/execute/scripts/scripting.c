@@ -643,6 +643,19 @@ uint32_t scripting_command_flags(struct shard *shard, const struct command *comm
     return flags;
 }
 
+bool scripting_may_publish(struct shard *shard, const struct command *command, int argc,
+                           const struct bytes *argv) {
+    if (argc < 2 || !command_has(command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA | TRAIT_CALLS_FUNCTION))
+        return false;
+    if (command_has(command, TRAIT_CALLS_FUNCTION))
+        return functions_may_publish(shard, argv[1]);
+    struct script_cache *cache = &scripting_of(shard)->cache;
+    bool is_source = command_has(command, TRAIT_SCRIPT_SOURCE);
+    const struct script_entry *entry =
+        is_source ? script_cache_peek(cache, argv[1]) : script_cache_find(cache, argv[1]);
+    return entry != NULL ? entry->text->may_publish : is_source && script_store_may_publish(argv[1]);
+}
+
 bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,
                          const struct bytes *argv) {
     return command_has(command, TRAIT_SCRIPT_SHA) && argc > 1 && !scripting_find(shard, command, argv);

@@ -106,6 +106,11 @@ uint32_t scripting_command_flags(struct shard *shard, const struct command *comm
 /* True if the command may write or be propagated. False for scripts and functions flagged no-writes. */
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv);
 
+/* True if the command runs a script or function that may publish (script_store_may_publish). Compiles nothing, so the
+ * command need not be admitted. */
+bool scripting_may_publish(struct shard *shard, const struct command *command, int argc,
+                           const struct bytes *argv);
+
 /* True if the command must wait for the connection's earlier replies: it names an unknown script, which an EVAL in
  * flight may yet load. */
 bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,

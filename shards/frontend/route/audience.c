@@ -4,6 +4,7 @@
 #include "core/command/command_id.h"
 #include "core/config/sections/monitoring.h"
 #include "shards/execute/blocking/wake_index.h"
+#include "shards/execute/scripts/scripting.h"
 #include "shards/execute/txn/multi.h"
 #include "shards/frontend/route/prefetch.h"
 #include "shards/frontend/route/route.h"
@@ -28,6 +29,16 @@ void audience_configure(const struct shard *shard) {
         audience_enable(shard, AUDIENCE_EVENTS);
     else
         atomic_fetch_and(&shard->server->audience->kinds, ~(unsigned)AUDIENCE_EVENTS);
+}
+
+ATTR_NOINLINE unsigned audience_classify(struct shard *shard, const struct conn *conn,
+                                         const struct conn_request *parsed) {
+    unsigned kinds = audience_kinds_of(parsed->command);
+    if ((kinds & AUDIENCE_SUBSCRIBED) && !audience_matters(shard, AUDIENCE_SUBSCRIBED) &&
+        shard->server->shard_count > 1 && conn->host == &shard->host && conn->is_authenticated &&
+        scripting_may_publish(shard, parsed->command, parsed->argc, parsed->argv))
+        audience_enable(shard, AUDIENCE_SUBSCRIBED);
+    return kinds;
 }
 
 static bool audience_is_always_there(const struct command *command) {

@@ -8,7 +8,8 @@
  *   PUBLISH, XADD, PUBSUB, CLIENT LIST          always
  *   a write of a list or sorted set; RENAME     once any client has used a command that may block
  *   any write                                   while keyspace events report writes
- *   a script that may write                     in each of these cases, and once any client has subscribed
+ *   a script that may write                     in each of these cases, and once any client has subscribed, or has
+ *                                               called a script that may publish
  *
  * So GET and SET do not pay, nor do the lists of a server whose clients never block. INFO does not wait either, because
  * it must answer beside a shard that hangs. Only on the shard's own thread. */
@@ -38,6 +39,10 @@ void audience_configure(const struct shard *shard);
 
 /* The command's enum audience_kind bits. `command` may be NULL. */
 unsigned audience_kinds_of(const struct command *command);
+
+/* audience_kinds_of for a command of the window. The first script that may publish makes its kind matter, because the
+ * server's first subscription may not have been read yet. */
+unsigned audience_classify(struct shard *shard, const struct conn *conn, const struct conn_request *parsed);
 
 /* True if audience_check_window must be called for a window whose commands have these kinds together. */
 static inline bool audience_matters(const struct shard *shard, unsigned kinds) {

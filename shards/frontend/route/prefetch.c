@@ -205,7 +205,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     for (struct conn_request *p = window->requests; p != end; p++) {
         const struct prefetch_kind *kind = prefetch_resolve(shard, p);
         if (kind == NULL) {
-            needs |= PREFETCH_NEEDS_ROUTING | audience_kinds_of(p->command);
+            needs |= PREFETCH_NEEDS_ROUTING | audience_classify(shard, conn, p);
             continue;
         }
         needs |= kind->needs;

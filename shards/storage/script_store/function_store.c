@@ -18,6 +18,7 @@
 #include "core/rdb/rdb_reader.h"
 #include "core/resp/resp_parse.h"
 #include "shards/storage/script_store/function_index.h"
+#include "shards/storage/script_store/script_store.h"
 
 enum {
     STORE_LOAD_MS_MAX = 500,
@@ -111,6 +112,7 @@ static struct function_library *library_make(const struct function_store *store,
     library->name = bytes_of(copy, name.len);
     library->text = bytes_of(copy + name.len, text.len);
     library->skip = skip;
+    library->may_publish = script_store_may_publish(text);
     atomic_init(&library->refs, 1);
     if (!validate_library(library, store, limits, error)) {
         function_library_release(library);

@@ -23,6 +23,7 @@ struct function_library {
     struct bytes name;
     struct bytes text; /* full source */
     size_t skip;       /* length of the shebang line */
+    bool may_publish;  /* see script_store_may_publish */
     /* The names and flags of the functions; the VM references are not valid. */
     struct script_library compiled;
     atomic_uint refs;       /* the store's, and one for each shard that keeps it */

@@ -25,6 +25,15 @@
 
 enum { STORE_MAXMEMORY_DIVISOR = 16, STORE_BYTES_MIN = 2 << 20 };
 
+bool script_store_may_publish(struct bytes source) {
+    const struct bytes word = BYTES_LIT("publish");
+    for (size_t at = 0; at + word.len <= source.len; at++)
+        if ((source.ptr[at] == 'p' || source.ptr[at] == 'P') &&
+            bytes_equal_nocase(bytes_of(source.ptr + at, word.len), word))
+            return true;
+    return false;
+}
+
 void script_store_init(struct script_store *store) {
     pthread_mutex_init(&store->mutex, NULL);
     hashtable_init(&store->by_sha);
@@ -125,6 +134,7 @@ static struct script_text *store_insert(struct script_store *store, const struct
     script->proof = from->proof;
     script->may_draw = memmem(copy, text.len, "random", strlen("random")) != NULL;
     script->may_seed = memmem(copy, text.len, "randomseed", strlen("randomseed")) != NULL;
+    script->may_publish = script_store_may_publish(text);
     atomic_init(&script->refs, 2); /* the store's and the caller's */
     script->node.hash = script_store_sha_hash(from->sha);
     hashtable_add(&store->by_sha, &script->node);

@@ -32,6 +32,7 @@ struct script_text {
     size_t skip;                  /* length of the shebang line */
     enum script_proof proof;      /* whether the source proves that it uses only its declared keys */
     bool may_draw, may_seed;      /* the source has the word of math.random, or of math.randomseed */
+    bool may_publish;             /* see script_store_may_publish */
     atomic_bool is_visible;       /* EVAL or SCRIPT LOAD has run; until then only routing knows it */
     atomic_uint quick_runs;       /* consecutive fast runs, up to SCRIPT_STORE_QUICK_RUNS */
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */
@@ -77,6 +78,9 @@ static inline uint64_t script_store_sha_hash(const char *sha) {
     memcpy(&digits, sha, sizeof digits);
     return (digits * 0x9E3779B97F4A7C15ULL) >> 32;
 }
+
+/* True if the source of a script or library has the word "publish", in any case. O(length). */
+bool script_store_may_publish(struct bytes source);
 
 void script_store_init(struct script_store *store);
 void script_store_deinit(struct script_store *store);

@@ -73,6 +73,20 @@ def test_a_message_reaches_a_subscription_that_is_not_confirmed_yet(race, before
     assert race.run(race.sends(*before, "SUBSCRIBE news"), "PUBLISH news hello") == [1]
 
 
+@pytest.mark.parametrize("call", ["EVAL", "EVALSHA", "FCALL", "EXEC"])
+def test_the_message_of_a_script_reaches_the_first_subscription_of_a_server(race, call):
+    body = "return redis.call('Publish', 'news', 'hello')"
+    lines = [f'EVAL "{body}" 0']
+    if call == "EVALSHA":
+        lines = [f"EVALSHA {race.observer('SCRIPT', 'LOAD', body).decode()} 0"]
+    elif call == "FCALL":
+        race.observer("FUNCTION", "LOAD", f"#!lua name=news\nredis.register_function('announce', function() {body} end)")
+        lines = ["FCALL announce 0"]
+    elif call == "EXEC":
+        lines = ["MULTI", *lines, "EXEC"]
+    assert race.run(race.sends("SUBSCRIBE news"), *lines)[-1] == ([1] if call == "EXEC" else 1)
+
+
 def test_a_message_reaches_the_last_of_many_subscriptions(race):
     assert race.run(race.sends(*(f"SUBSCRIBE {i}" for i in range(500))), "PUBLISH 499 hello") == [1]
 
@@ -182,6 +196,7 @@ def test_commands_without_an_audience_do_not_wait_for_another_shard(race):
     with stall.stalled(race.server, LATE):
         race.first.send("PING")
         assert race.second.pipeline(f"SET {KEY} v", f"GET {KEY}", f"LPUSH {OTHER} x")[1:] == [b"v", 1]
+        assert race.second("EVAL", "return redis.call('GET', KEYS[1])", 1, KEY) == b"v"
 
 
 def test_a_shard_without_input_is_not_waited_for(race):
