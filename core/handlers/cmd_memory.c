@@ -29,7 +29,13 @@
  *
  * A key's first TTL takes 8 to 10 bytes, or more if the key then needs the next size of allocation. That weighs most on
  * tiny values, so TTLs that are meant to make room under noeviction should go to large keys first. Their own overdraft
- * counts from the moment at which the server became full, or maxmemory last changed. */
+ * counts from the moment at which the server became full, or maxmemory last changed.
+ *
+ * Like a request that stops all shards, a JSON command that appends to or inserts into several values claims nothing.
+ * Without any overdraft left, a TTL in the past can still be set, and TS.DEL can delete the oldest or newest samples.
+ * MOVE needs the overdraft for a place in the other database, where a shard's first key also costs a table. The
+ * overdraft does not help the workers of BullMQ, Celery and RQ, which write before they take a job: they stop until the
+ * limit is raised. A probe fails where the operating system refuses memory, as under `ulimit -v`. */
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"

@@ -10,7 +10,10 @@
  * A pinned shard is created on its CPU, and the kernel places a page on the NUMA node that first writes it. So its
  * memory is local without any call for a memory policy, under every system call filter that allows pinning.
  *
- *   I1  A plan has at least one shard, and at most `shards_max`. */
+ *   I1  A plan has at least one shard, and at most `shards_max`.
+ *
+ * The first cores of each NUMA node are chosen last, so setting `shards` a few below the number of cores leaves them to
+ * the network's interrupts. */
 #include "core/os/cpu.h"
 
 #include "core/base/mem.h"
@@ -38,7 +41,7 @@ static unsigned cpu_affinity(struct topology_cpu *cpus, unsigned max) {
     return count;
 }
 
-/* Parses a list such as "0-3,8". Returns the count, or 0 if it is invalid. */
+/* Parses a list such as "0-3,8", in whose order the shards are pinned. Returns the count, or 0 if it is invalid. */
 static unsigned cpu_parse_list(const char *text, struct topology_cpu *cpus, unsigned max) {
     unsigned count = 0;
     while (*text) {

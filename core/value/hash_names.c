@@ -20,7 +20,11 @@
  * also examines a few others, so a long script cannot fill its pool with unused ones.
  *
  * A hash that arrives from another shard or database switches to the local equal list, so each count is normally
- * written by one shard. Lists come from outside the shard's heap, because defragmentation cannot move them. */
+ * written by one shard. Lists come from outside the shard's heap, because defragmentation cannot move them.
+ *
+ * Unused lists are found at a tick, about 100 ms after their last hash has gone at the default hz, so a full server
+ * gains that room a little later. Sharing needs several hashes with the same fields on one shard. A hash that has had a
+ * field TTL keeps its own names even after HPERSIST; a TTL on the key makes no difference. */
 #include "core/value/hash_names.h"
 
 #include "core/base/keyhash.h"

@@ -8,7 +8,10 @@
  * client tracking.
  *
  * Meanwhile clients cannot read the expired keys, but those still use memory and count in DBSIZE. If a listener must
- * see every eviction, maxmemory may be lowered only in small steps. */
+ * see every eviction, maxmemory may be lowered only in small steps.
+ *
+ * Evictions are not slowed, because writes cannot wait for a subscriber. The events of expired fields and members,
+ * hexpired and sexpired, are paced like those of keys. */
 #include "shards/pubsub/notify_pace.h"
 
 #include "core/base/min_max.h"

@@ -4,7 +4,9 @@
  *   I2  Both arrays are dense: a removal moves the last element into the gap and updates its reverse index.
  *
  * A hash table of pairs would avoid the scan but double the memory. The scan is short unless thousands of clients
- * each subscribe to thousands of channels, and delivery needs the array anyway. */
+ * each subscribe to thousands of channels, and delivery needs the array anyway.
+ *
+ * A subscription counts towards maxmemory-clients with its name and its structures, which take over 100 bytes. */
 #include "shards/pubsub/topics.h"
 
 #include "core/base/keyhash.h"

@@ -2,7 +2,9 @@
  *
  * I1  While an entry is pending, the background thread owns its `result`, and the entry is not freed. `host` is
  *     constant. background_io orders both hand-overs. Only shard 0 may use it, so another shard's entry travels there
- *     and back as a message. Shard 0 touches only `task` and `message`. */
+ *     and back as a message. Shard 0 touches only `task` and `message`.
+ *
+ * A slow name server is logged, but is no stall in the sense of disk_stall.h, and a shutdown does not wait for it. */
 #include "shards/runtime/resolver.h"
 
 #include "core/base/mem.h"

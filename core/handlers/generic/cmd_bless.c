@@ -11,7 +11,10 @@
  * key that it moves.
  *
  * SET and CLEAR are in the ACL category @dangerous. Unlike in Redis, GET and SCAN have the flag readonly, and so the
- * category @read. */
+ * category @read.
+ *
+ * After such a failure of MIGRATE, make room on the target, and repeat the command with REPLACE. The mark also stays
+ * through SWAPDB. It protects a key only from eviction, and not from a crash without persistence. */
 #include "core/handlers/cmd.h"
 
 static void change_mark(struct exec *x, bool is_blessed) {

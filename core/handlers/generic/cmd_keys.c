@@ -3,7 +3,9 @@
  * The rule: the reply shows the database as it was when the handler ran, with the clock and the hidden slots of that
  * moment. The handlers of all shards run at one point of the serial order, for which the user's permissions were
  * checked. On a large database the rest is a task, and other commands run between its steps. A listing
- * (keyspace_listing.h) keeps their changes out of the reply. */
+ * (keyspace_listing.h) keeps their changes out of the reply.
+ *
+ * A running KEYS therefore keeps its permissions, even if ACL SETUSER changes them meanwhile. */
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
 #include "core/exec/hidden_slots.h"

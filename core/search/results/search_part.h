@@ -19,7 +19,7 @@ enum search_command {
 };
 
 struct search_limits {
-    uint64_t search_rows_max;    /* FT.SEARCH: the limit for the offset of LIMIT, and for its count */
+    uint64_t search_rows_max;    /* FT.SEARCH, FT.HYBRID: the limit for the offset and the count of LIMIT */
     uint64_t aggregate_rows_max; /* FT.AGGREGATE: the limit for LIMIT, and for the rows of a result */
     uint64_t bytes_max;          /* the memory of one part, and of the merged result */
     uint64_t plan_bytes_max;     /* the memory of the parsed command in one part; 0: no limit but bytes_max */

@@ -279,7 +279,7 @@ static void reply_distinct(struct exec *x, const struct vectorset *set, uint32_t
     mem_free(taken);
 }
 
-/* VRANDMEMBER key [count]. A negative count allows repeats. */
+/* VRANDMEMBER key [count]. A negative count allows repeats, and is limited even for a missing key. */
 void cmd_vrandmember(struct exec *x) {
     struct vectorset *set = NULL;
     int64_t count = 1;

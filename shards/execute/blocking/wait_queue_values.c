@@ -1,7 +1,10 @@
 /* wait_queue_values.c: follows the blocked moves from a request's keys to their destinations, and from those on.
  *
  * The search is limited, because it runs for each push. A move that it does not reach is left to the
- * serving transaction (txn_serve.h). */
+ * serving transaction (txn_serve.h).
+ *
+ * Such a move then runs a little later, as one between shards does. While a push waits for destinations, so do the
+ * clients behind it on its keys. */
 #include "shards/execute/blocking/wait_queue_values.h"
 
 #include "core/base/keyhash.h"

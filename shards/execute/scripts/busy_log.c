@@ -4,7 +4,10 @@
  * shard that runs the work logs those two at once. The name and the user can change at any time, so the connection's
  * own shard logs them in a second line. That line is missing if the client has disconnected.
  *
- * hide-user-data-from-log leaves out the second line too. */
+ * hide-user-data-from-log leaves out the second line too.
+ *
+ * The lines are also all that an operator has while the work runs, because SLOWLOG and CLIENT LIST can get BUSY. The
+ * name is the client's own choice (CLIENT SETNAME), so ACL SETUSER with it would only create a new user. */
 #include "shards/execute/scripts/busy_log.h"
 
 #include "core/base/mem.h"

@@ -72,6 +72,7 @@ enum {
     SCRIPTING_MEMORY_DIVISOR = 4,
 };
 
+/* Without maxmemory, the default is its upper bound, 1 GiB. */
 size_t scripting_memory_limit(const struct config *config) {
     uint64_t bytes = config_scripts(config)->script_memory_limit;
     uint64_t maxmemory = config_memory(config)->maxmemory;

@@ -5,7 +5,10 @@
  *       (ROUTE_WATCHES). Such a message therefore cannot overtake it.
  *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages.
  *   I4  Keys of the connection's own shard are unwatched at once. A WATCH of such a key does not pass through the
- *       inbox, so it could overtake an unwatch message, which would then remove the new watch. */
+ *       inbox, so it could overtake an unwatch message, which would then remove the new watch.
+ *
+ * Queued commands count towards client-query-buffer-limit with their allocated size, so tiny ones reach it about twice
+ * as early as in Redis. */
 #include "shards/execute/txn/multi.h"
 
 #include "core/base/keyhash.h"

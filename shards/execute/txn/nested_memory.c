@@ -9,7 +9,12 @@
  *       other clients add meanwhile.
  *
  * A request that exceeds its room is applied in part, as after any other error at run time. A rollback could undo
- * neither FLUSHALL nor a delivered message, and the parts of a one-phase EXEC commit independently. */
+ * neither FLUSHALL nor a delivered message, and the parts of a one-phase EXEC commit independently.
+ *
+ * As in Redis, a script can add data to a full server if it has the flag allow-oom, or if its first write is a
+ * deletion. Once such requests have added too much, credit returns only when data is deleted or maxmemory changes.
+ * Until then a quoted name such as 'SET' in a script's source, or in its function's library, gets it refused, and each
+ * command of the requests that still run has the limit that it has alone. */
 #include "shards/execute/txn/nested_memory.h"
 
 #include "core/base/keyhash.h"

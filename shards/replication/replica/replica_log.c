@@ -15,7 +15,9 @@
  *       AOF therefore gets its first link frame only when nothing is in flight. Routing waits meanwhile.
  *
  * A replica appends nothing while one of its own clients runs a long command. As with Redis, a crash loses what still
- * waits in the socket or in the primary's output buffer. */
+ * waits in the socket or in the primary's output buffer.
+ *
+ * The price of the input frames is that each command is written to the AOF twice: as input, and when it is applied. */
 #include "shards/replication/replica/replica_log.h"
 
 #include "cluster/replication/repl_descriptor.h"

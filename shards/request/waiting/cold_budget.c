@@ -45,7 +45,10 @@
  *
  * So a client that reads slowly delays only the large reads of others, and only for the half second after which it
  * counts as slow. Clients that do not read at all hold up the commands behind them for about 3 seconds, however many
- * they are. A replica meanwhile applies its primary's writes to other keys. */
+ * they are. A replica meanwhile applies its primary's writes to other keys.
+ *
+ * A client is stalled once it has read nothing for about 3 seconds. Its replies then count towards maxmemory-clients
+ * too, and its further commands still wait. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"

@@ -1,4 +1,6 @@
-/* busy_commands.c: runs a command on its connection's shard, without the routing that could make it wait. */
+/* busy_commands.c: runs a command on its connection's shard, without the routing that could make it wait.
+ *
+ * A SCRIPT KILL that is sent before busy-reply-threshold can wait until then. */
 #include "shards/server/busy/busy_commands.h"
 
 #include "core/log/logger.h"

@@ -15,7 +15,10 @@
  * fixed, so a client can choose names that enter the sample; that changes the rows, but not their figures.
  *
  * A word in which a letter follows a digit never stays because of its bytes. Sizes can differ slightly with the number
- * of shards, because hashes share their field names within a shard, and so can a group near a threshold. */
+ * of shards, because hashes share their field names within a shard, and so can a group near a threshold.
+ *
+ * So a large key with a name, such as `queue:default`, can have its own row, while numbered tenants usually share one.
+ * The option PREFIX tells those apart, and shows small groups and keys without a convention, which end in the rest. */
 #include "shards/server/prefixes/prefix_finder.h"
 
 #include "core/base/mem.h"

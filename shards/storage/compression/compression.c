@@ -20,7 +20,11 @@
  * A tiny cache that fills quickly can evict keys before its first dictionary is ready. With more shards than the
  * default for its maxmemory, scripts on compressed values of 1 MiB can get the OOM error or evict keys, because each
  * shard needs room for plain copies. With a flash tier too, limited databases can evict many keys after loading files
- * that exceed maxmemory. */
+ * that exceed maxmemory.
+ *
+ * Far above, in I3, means by an eighth. A cache evicts keys only once the values beyond the share of plain ones
+ * (ranking.c) are compressed. Snapshots and full syncs carry plain values, so they can be larger than maxmemory, and a
+ * server that loads them without compression may need several times as much. */
 #include "shards/storage/compression/compression.h"
 
 #include "core/base/time_units.h"

@@ -18,7 +18,10 @@
  *   I2  Nothing is added during a load, because another thread frees the engines of a failed one.
  *   I3  Each of file->faults is the sum of the shards' health.published.
  *   I4  At most UNREADABLE_MANY keys are evicted between two successful reads, because replicas would delete their
- *       intact copies. Further ones stay in the set, where even one then means a failed device. */
+ *       intact copies. Further ones stay in the set, where even one then means a failed device.
+ *
+ * FT.INFO counts an unreadable document as an indexing failure. While a blocking read hangs, PING waits, and the state
+ * is disk-stuck until disk-stall-timeout. SHUTDOWN NOSAVE then works as for any stuck shard (watchdog.h). */
 #include "shards/storage/flash/tier_health.h"
 
 #include "core/base/mem.h"

@@ -14,7 +14,13 @@
  *
  *   I1  A read is done at most once. One that a stall has ended may still be in flight, and its result is then ignored.
  *   I2  The limit counts only the bytes in flight. A finished read may wait for another shard's part of a transaction,
- *       and must not keep that shard's older requests from reading. */
+ *       and must not keep that shard's older requests from reading.
+ *
+ * A script that has stopped all shards waits once for each call, so the keys of one MGET are read together. Beyond the
+ * limit on its cold values, a request waits once for each further value. DEBUG DIGEST reads large pieces in the order
+ * of the file. FT.DROPINDEX DD blocks only in its last step or in MULTI, and deletes the documents that its index has
+ * read without reading them again. The keys that a request declares are read before it stops all shards, while other
+ * clients are still served. */
 #include "shards/storage/flash/tier_read.h"
 
 #include "core/base/histogram.h"

@@ -12,7 +12,11 @@
  * statistics. After a crash, keys have the uses of the last AOF rewrite, and newer keys count as unused.
  *
  *   I1  Only the thread that holds merge_lock accesses the shared counts and merged_clock. Nobody waits for that
- *       lock: a shard that finds it held keeps its counts, and tries again at a later tick of the clock. */
+ *       lock: a shard that finds it held keeps its counts, and tries again at a later tick of the clock.
+ *
+ * A key that has become hot since that rewrite is protected again as it is read. Reads count as separate uses only if
+ * the clock has advanced between them, so a test must spread the reads of its hot keys among its writes, and can check
+ * them with OBJECT FREQ. */
 #include "shards/storage/memory/eviction_model.h"
 
 #include "core/base/mem.h"

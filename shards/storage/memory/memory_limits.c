@@ -44,7 +44,12 @@
  * again. A limit takes a few KB on each shard, and more under allkeys-auto.
  *
  * A limited database borrows no memory from another. Leaving the limit off one cache has most of the gain of such
- * borrowing. */
+ * borrowing.
+ *
+ * A replica counts towards a database's limit, but enforces it only once it is promoted, or under
+ * `replica-ignore-maxmemory no`. As a full sync cannot use reserved memory, a replica may compress values or move them
+ * to flash although they would fit into RAM. Compressible values count for less on flash, so a database that fills up
+ * meanwhile can be above its limit after a restart, and then evicts or refuses writes. */
 #include "shards/storage/memory/memory_limits.h"
 
 #include "core/base/mem.h"

@@ -1,5 +1,7 @@
 /* recent_uses.c: an earlier use sometimes keeps its place. Otherwise two values that share a place and are read in turn
- * would never return. */
+ * would never return.
+ *
+ * The record is therefore approximate, and a value sometimes needs a few more reads than two. */
 #include "shards/storage/memory/recent_uses.h"
 
 #include "core/base/mem.h"

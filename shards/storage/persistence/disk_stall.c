@@ -5,7 +5,11 @@
  *
  * A shard that is blocked in a write to the AOF serves nobody until the call returns. Its stall is still found,
  * because the main thread takes the samples. Replies that wait for a stalled AOF become MISCONF, except under
- * appendfsync always. The disk of a backup counts only while the backup's snapshot is written. */
+ * appendfsync always. The disk of a backup counts only while the backup's snapshot is written.
+ *
+ * Commands that need a shard which is blocked in a write, such as INFO and SHUTDOWN, wait with it. A stall of the AOF
+ * or its rewrite shows as aof_last_write_status:err, and refuses writes with appendonly. That of a snapshot shows as
+ * rdb_last_bgsave_status:err, and refuses them only with save points and stop-writes-on-bgsave-error. */
 #include "shards/storage/persistence/disk_stall.h"
 
 #include "core/base/min_max.h"

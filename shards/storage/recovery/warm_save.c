@@ -10,7 +10,11 @@
  *
  *   I1  With an AOF, the keys file holds exactly what a replay would yield, because the next run appends to that AOF.
  *   I2  The keys file never hides a snapshot or an AOF that someone else has put in place.
- *   I3  Without FORCE, the process does not exit while its memory has the only copy of guarded data. */
+ *   I3  Without FORCE, the process does not exit while its memory has the only copy of guarded data.
+ *
+ * The ports and all connections but the one that sent SHUTDOWN are closed before the save. So after a signal, only the
+ * exit of the process shows that the data is durable. Without the AOF, a signal waits for a long command to end, as it
+ * does with save points, because the keys file has yet to be written. */
 #include "shards/storage/recovery/warm_save.h"
 
 #include "core/base/min_max.h"
