@@ -1,5 +1,8 @@
 /* command_category.c: derives ACL categories from a command's flags and group, or its `categories`
- * column. A container gets no category from its group, since its subcommands have their own. */
+ * column. A container gets no category from its group, since its subcommands have their own.
+ *
+ * The commands of a module type always have the categories that follow from their flags, even where Redis's lack
+ * them. */
 #include "core/command/command_category.h"
 
 static const char *const category_names[CATEGORY_COUNT] = {

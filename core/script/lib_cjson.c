@@ -10,7 +10,10 @@
  * A wrapper calls the library function in its own Lua frame, so errors name the script's line, as in Redis.
  *
  * Encoding needs twice the size of the text, for the buffer and for the result. The room for escapes limits a string to
- * about 178 MB. */
+ * about 178 MB.
+ *
+ * Scripts keep lua-cjson, and do not use the parser of JSON documents, because they depend on its messages and its
+ * lenient numbers. */
 #include "core/base/attr.h"
 #include "core/base/buf.h"
 #include "core/base/bytes.h"

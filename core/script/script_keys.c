@@ -15,7 +15,10 @@
  *       raises a doubt that nothing removes.
  *
  * Functions never have a proof. Neither do scripts that pass KEYS to a function, or that call a command whose keys are
- * not at fixed positions. */
+ * not at fixed positions.
+ *
+ * A script that calls a command of time series has no proof, because a compaction rule may lead to another key, and so
+ * runs with an undo log. Once rules are used, that also holds for RENAME. */
 #include "core/script/script_keys.h"
 
 #include "core/command/command_id.h"

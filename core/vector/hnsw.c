@@ -26,7 +26,9 @@
  * fill the lists around them. The same commands build the same graph on every CPU: floats are added in a fixed order,
  * without fused multiply-add, and a node's level is a hash of its name.
  *
- * An edge does not store its distance, which would take half as much memory again. */
+ * An edge does not store its distance, which would take half as much memory again.
+ *
+ * hnswlib and Faiss would not do: they are C++, have directed graphs, and have neither slices nor copy-on-write. */
 #include "core/vector/hnsw.h"
 
 #include "core/base/rng.h"

@@ -2,6 +2,9 @@
 
 The generator avoids documented differences: stems as suffixes or in NOSTEM fields, phrases with a field or a repeated word, attributes
 next to another clause, and the scores of patterns, optional clauses and nested unions.
+
+Replies are compared with RediSearch 8.0.2 and 8.8.0 only on hashes. Indexes on JSON, and the features added after 8.0, follow the tests of
+RediSearch 8.8.0, and have not been compared with a server.
 """
 
 import random

@@ -7,7 +7,11 @@
  * (Redis revives that of a hash.)
  *
  * Unlike in Redis, SEXPIRE and SPERSIST delete an expired member that they find, SRANDMEMBER never returns one, even on
- * a replica, and the DEBUG DIGEST of a set with TTLs is Basalt's own. */
+ * a replica, and the DEBUG DIGEST of a set with TTLs is Basalt's own.
+ *
+ * The TTLs of set members, with their RDB forms, follow the documentation and source of Redis 8.12, and have not been
+ * compared with a running server. A replica hides an expired member, and deletes it when its primary does. Expiry and
+ * the commands for TTLs also name the members on the subkey channels. */
 #include "core/handlers/fields/cmd_fields_ttl.h"
 
 #include "core/exec/command_counters.h"

@@ -3,7 +3,10 @@
  * RESTORE is propagated with ABSTTL and REPLACE, so replay depends on neither the clock nor the old value. Errors
  * are checked in Redis's order: options, existing key, TTL, payload.
  *
- * Payloads are always fully validated (core/rdb), regardless of `sanitize-dump-payload`. */
+ * Payloads are always fully validated (core/rdb), regardless of `sanitize-dump-payload`.
+ *
+ * Under ulimit -v or strict overcommit, DUMP replies OOM unless three times the size of the value can be mapped, even
+ * if the value is mostly empty. */
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/encodings.h"

@@ -19,7 +19,10 @@
  *
  * Expired members are skipped. A stored result is built without TTLs, and gets them in a second pass.
  *
- * The destination is opened after all reads, because it may also be a source. */
+ * The destination is opened after all reads, because it may also be a source.
+ *
+ * If a source has member TTLs, the whole result goes to the AOF and the replicas, because a replay could see other
+ * members. Redis propagates the command unchanged, so its replicas must consult their clock. */
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/set/cmd_set.h"

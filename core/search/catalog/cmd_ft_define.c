@@ -24,7 +24,10 @@
  *
  * Redis's formats have no place for the name of a TEMPORARY index's creator, so it travels in the option PAYLOAD_FIELD.
  * Users are not replicated, so a promoted replica keeps the keys of an expired index, unless it has a user of that name
- * who may delete them. */
+ * who may delete them.
+ *
+ * If the creator of a TEMPORARY index is missing, off or no longer allowed at its expiry, the index is dropped with a
+ * warning, and its keys stay. */
 #include "core/search/catalog/cmd_ft_define.h"
 
 #include "core/base/mem.h"

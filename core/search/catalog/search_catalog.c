@@ -19,7 +19,9 @@
  *       snapshot and resharding do not report the keys that they add, so the definitions are loaded after the keys.
  *   I2  A handle that is not retired and has vectors waiting for a graph is in the list `linking`. A handle without
  *       references is retired, and is in the list `dropped`.
- *   I3  engine_indexes.bytes is the sum of the handles' bytes. */
+ *   I3  engine_indexes.bytes is the sum of the handles' bytes.
+ *
+ * Active defragmentation (activedefrag) also compacts the indexes. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/dynarray.h"

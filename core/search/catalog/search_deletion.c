@@ -13,7 +13,9 @@
  *
  * A key that could not be indexed, for example because of an invalid number, stays. A SWAPDB of database 0 ends the
  * deletion with an error and drops the index; the keys that it swaps in or out are kept. KEEPDOCS also keeps the keys
- * of a TEMPORARY index, which Redis deletes, even as a replica of Basalt. */
+ * of a TEMPORARY index, which Redis deletes, even as a replica of Basalt.
+ *
+ * The command replies after the last step. A TEMPORARY index whose deletion was interrupted expires again by itself. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/min_max.h"

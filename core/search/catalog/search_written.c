@@ -27,7 +27,13 @@
  *
  * A mark takes 18 bytes in a file. Saving each index's skipped keys as a whole would need a copy-on-write of its own,
  * and could not follow single keys. In a stream, the mark is a PEXPIREAT with GT whose time is in January 1970, so
- * Redis ignores it. */
+ * Redis ignores it.
+ *
+ * FT.ALTER keeps the skipped keys out only if it has SKIPINITIALSCAN too; otherwise the index loses the option. A mark
+ * is a hash of the index's name, and is computed when the key is serialized, so it needs no pass of its own. A key
+ * without a mark is indexed, which is also right for data that has passed through a snapshot or a slot move of Redis.
+ * DD deletes every key that has been indexed after all. An expiring index cannot know whether all marks have arrived,
+ * so it deletes keys only if it has seen all writes itself. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"

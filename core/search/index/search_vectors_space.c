@@ -10,7 +10,10 @@
  *
  * Distances may differ from Redis's in the last digits. A zero vector is at cosine distance 1, and one that is not
  * finite is infinitely far. With COSINE and FLOAT32, lengths outside 1e-19 to 1e19 lose precision or count as zero. A
- * VECTOR_RANGE with many matches compares all vectors of an HNSW field, and is then exact whatever EPSILON is. */
+ * VECTOR_RANGE with many matches compares all vectors of an HNSW field, and is then exact whatever EPSILON is.
+ *
+ * Only fields of 64 to 256 dimensions have quantized copies. They take five bytes per component instead of four, which
+ * makes both indexing and KNN faster, and changes no result. */
 #include "core/search/index/search_vectors_space.h"
 
 #include "core/base/mem.h"

@@ -13,7 +13,10 @@
  * As in Redis, a matched word is marked wherever it occurs, also outside its phrase or field, and an index with NOHL or
  * NOOFFSETS refuses both options. Unlike in Redis, a pattern marks all words that it matches, a field that the schema
  * renames is also marked without RETURN, a name in RETURN that the schema lacks is returned unchanged, and FIELDS does
- * not move its fields to the front. */
+ * not move its fields to the front.
+ *
+ * As in Redis, SUMMARIZE without HIGHLIGHT cuts a field that has no match to its beginning, and a single word or number
+ * to one character. */
 #include "core/search/results/search_excerpt.h"
 
 #include "core/base/dynarray.h"

@@ -17,7 +17,10 @@
  * ranked by key, CONSTANT must not be negative, and @__score can be renamed by LOAD, or used without being loaded.
  *
  * The scorer BM25STD.NORM scales the best text score to 1, which suits LINEAR. The YIELD_SCORE_AS of COMBINE renames
- * __score. */
+ * __score.
+ *
+ * Because ties are ranked by key, RRF may give such documents other scores than Redis. An expression should test the
+ * score of one search with exists(@name) before it uses it. */
 #include "core/search/results/search_hybrid.h"
 
 #include <float.h>

@@ -19,7 +19,11 @@
  *
  * The expected matches include hidden documents, which is why a user who may read only some keys gets none. The sum
  * over the shards does not show that one shard is slower than the others, but a profile for each would grow with the
- * cores. */
+ * cores.
+ *
+ * Times are in milliseconds, and those of the shards, summed over all nodes too, can exceed the elapsed time. The
+ * execution_time of FT.HYBRID is elapsed time, like the coordinator's. Hybrid Merger is the step that combines its
+ * rankings. Reading the clock slows a query with many matches. RedisInsight draws the steps and the top clause. */
 #include "core/search/results/search_profile.h"
 
 #include "core/base/time_units.h"

@@ -5,7 +5,9 @@
  * WITHRAWIDS, are unknown. search-max-search-results limits the offset and the count separately, where Redis also cuts
  * off the rows beyond their sum. Of several mistakes in a command, another one may be reported than in Redis.
  *
- * Unlike in Redis, WITHCOUNT is accepted together with WITHCURSOR. */
+ * Unlike in Redis, WITHCOUNT is accepted together with WITHCURSOR.
+ *
+ * Some errors for invalid arguments, values and JSON types have other words than in Redis. */
 #include "core/search/results/search_request.h"
 
 #include "core/base/min_max.h"

@@ -2,7 +2,9 @@
  *
  * An item whose counters would leave their range gets an error, and changes nothing. But the default cell size of 4
  * keeps the behaviour of Redis 8.8: a counter that overflows stays at its maximum, and CMS.INFO has no cell_size. The
- * sketches of a CMS.MERGE must have the same cell size. */
+ * sketches of a CMS.MERGE must have the same cell size.
+ *
+ * Cell sizes and decrements follow Redis 8.12, but have not been compared with a running server. */
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/cms/cms.h"

@@ -2,7 +2,10 @@
  * writes 3, which every Redis 8 and Valkey's JSON module read.
  *
  * The format needs the length first, and keeping that exact would slow every write. So a large document keeps an upper
- * bound, is written in steps, and is padded with spaces. */
+ * bound, is written in steps, and is padded with spaces.
+ *
+ * Redis's parser changes some doubles in the last digit, also when it loads this text. An array that Redis has saved in
+ * a narrow type is printed here with all the digits of its doubles. */
 #include "core/base/min_max.h"
 #include "core/json/json_write.h"
 #include "core/rdb/rdb_module.h"

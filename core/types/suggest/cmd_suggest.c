@@ -5,7 +5,11 @@
  * characters above U+FFFF and invalid UTF-8, and saves a suggestion whose score INCR has brought to 0. A sum that is
  * not a number becomes 0.
  *
- * A score is a float, so it has about seven digits. */
+ * A score is a float, so it has about seven digits.
+ *
+ * A dictionary may be in any database. It moves to and from a Redis that has the search module, in files, with RESTORE
+ * and by replication, but Redis then changes characters above U+FFFF and invalid UTF-8. FT.SUGADD ignores a string of
+ * more than 255 characters or 512 bytes. */
 #include "core/handlers/cmd.h"
 #include "core/types/suggest/suggest_query.h"
 

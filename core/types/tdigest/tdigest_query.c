@@ -5,7 +5,9 @@
  * (mean 20, weight 4) follow 100 observations, position 102 has the value 10, position 104 has 15, and 106 has 20.
  *
  * A centroid of weight 1 is an exact observation, so the value is constant across it. The first and the last centroid
- * are the minimum and the maximum. */
+ * are the minimum and the maximum.
+ *
+ * The centroids must be compressed. Uncompressed ones overlap, which makes the errors about ten times as large. */
 #include "core/types/tdigest/tdigest_query.h"
 
 #include "core/base/min_max.h"

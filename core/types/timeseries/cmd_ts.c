@@ -8,7 +8,9 @@
  *   - memoryUsage and the chunks differ, and an UNCOMPRESSED series is compressed in memory.
  *   - In RESP2, about one value in a thousand has more digits than it needs.
  *   - CONFIG GET prints ts-compaction-policy as it was set. The series that it creates show ts-duplicate-policy as
- *     their own. */
+ *     their own.
+ *
+ * CONFIG GET prints the numbers of the ts-* directives in their shortest form. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/types/timeseries/config.h"

@@ -5,7 +5,10 @@
  * may restart the command.
  *
  * The source's effect comes first, followed by one for each change to a destination. A Redis replica applies the rules
- * itself when it gets the source's effect. The later effects then write the same values again, which is harmless. */
+ * itself when it gets the source's effect. The later effects then write the same values again, which is harmless.
+ *
+ * A closed bucket is written atomically with the sample that closes it. Sent as a message instead, a pipelined read
+ * would miss it, and a crash could keep one half. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/base/min_max.h"

@@ -11,7 +11,13 @@
  * Unlike in Redis, a value in a filter may contain =, TS.QUERYINDEX lists only the selected database, and a query stays
  * correct after a key is overwritten or moved to another database.
  *
- * Inside MULTI or a script, a query stops all shards while it runs, and can be killed like any long command. */
+ * Inside MULTI or a script, a query stops all shards while it runs, and can be killed like any long command.
+ *
+ * On a shard port, a query covers the whole server. With LATEST, it gets TRYAGAIN while MIGRATE has separated a
+ * matching destination from its source. A series that the user may not read is left out, because an error would reveal
+ * its labels. Stopping all shards instead would not be brief, since even copying takes time in proportion to the data.
+ * Locking each series would make the writers of a group wait for the whole query, since a group reads all its series at
+ * once. Freezing them would cost a lookup for each access. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/command/command_id.h"

@@ -12,7 +12,11 @@
  * A filtered search gives up when it would follow the edges of its FILTER-EF-th element. An element without an
  * attribute never matches a filter. With REDUCE, a query may have the original dimension or the reduced one.
  *
- * Versions come from a counter, because a retried script would draw the same random numbers again. */
+ * Versions come from a counter, because a retried script would draw the same random numbers again.
+ *
+ * A search that needs more than about a millisecond pauses. After two restarts it keeps its key locked. It is also
+ * cancelled if its client is killed, or closes only its sending side. While it waits for the key, it reserves no place
+ * in the logs. */
 #include "core/base/min_max.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"

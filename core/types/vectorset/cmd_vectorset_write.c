@@ -12,7 +12,12 @@
  * users or of the cluster delay all. With an AOF or replicas, another write to the key delays those that write.
  *
  * A connection's later commands wait until its VADD, VREM, VSETATTR or VSIM has run, but not for the AOF or for
- * replicas. VSETATTR does not validate its text, and an empty text removes the attribute. */
+ * replicas. VSETATTR does not validate its text, and an empty text removes the attribute.
+ *
+ * A long write locks its key on a replica too, where a write that waits for a locked key delays the replication. A
+ * snapshot waits only for a VADD, a VREM or a search with NOTHREAD, which locks its key from the start; it passes other
+ * searches. In Redis, a long VADD or VREM blocks the whole server. Redis does not propagate a VADD that updates an
+ * element, so its replicas miss that until their next full sync. */
 #include "core/base/digest/crc64.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/vectorset/cmd_vectorset.h"

@@ -27,7 +27,11 @@
  *       server->conn_count does, and is read after it, so an ordinary client never gets a reserved place.
  *
  * A change of priority-subnets closes no connection, but counts the open ones by the new list. That list grants no
- * permissions. If maxclients-reserved is not below maxclients, no other client can connect. */
+ * permissions. If maxclients-reserved is not below maxclients, no other client can connect.
+ *
+ * The reserve for nodes is up to 4,096 connections, as far as the limit on open files allows, so that clients cannot
+ * lock the nodes out. Until a client in it is refused, it counts in connected_clients, but takes no other client's
+ * place. */
 #include "shards/frontend/clients/accept.h"
 
 #include "core/base/keyhash.h"

@@ -17,7 +17,11 @@
  *
  * A connection has one command in flight for a marked key. With about as many linked keys as a shard has marks, most
  * commands of time series therefore wait for their reply, and most RENAMEs take the slow way. Counting the marks would
- * not help: a count would drop to zero while its key is lent or moved. */
+ * not help: a count would drop to zero while its key is lent or moved.
+ *
+ * A change of ts-compaction-policy drains like a command that makes a link, and under a policy so does an EXEC with
+ * RENAME. Any other EXEC with a link to another shard runs like a script with undeclared keys: it has an undo log, and
+ * borrows the keys that it lacks. */
 #include "shards/request/inflight/linked_keys.h"
 
 #include "core/base/keyhash.h"

@@ -23,7 +23,15 @@
  * A key that is written during a drop that deletes keys on several nodes may stay.
  *
  * A node asks the primaries before it says that an index is missing. A change outlasts the planned stop of a
- * primary, but may get UNCONFIRMED if that node was about to apply it. */
+ * primary, but may get UNCONFIRMED if that node was about to apply it.
+ *
+ * A change that waits delays no other client. FT.INFO, like a query, outlasts the planned stop of a primary. A flush
+ * counts only for a limited time on a node that has got keys again, so that flushes on different days do not add up.
+ * Without a change across nodes, an empty set of indexes never wins. Creating an index with SKIPINITIALSCAN, and
+ * dropping or altering one while a newer one exists, needs all primaries with slots, and gets TRYAGAIN while slots
+ * move: both nodes of a move must agree on such indexes and their order. If a move begins during the command, the reply
+ * is an UNCONFIRMED error that says what to do. A drop that deletes keys, and the expiry of a TEMPORARY index, also
+ * need all those primaries and settled slots. */
 #include "shards/search/definitions/definitions.h"
 
 #include "core/base/mem.h"

@@ -9,7 +9,11 @@
  * closes only its sending side.
  *
  * Queries also run while memory is above maxmemory, whatever search-on-oom says. INFO lacks Redis's counts of
- * queries, warnings, fields and worker threads. */
+ * queries, warnings, fields and worker threads.
+ *
+ * A query on a shard port covers the whole server. In a cluster, a cursor holds the whole result, so it outlasts
+ * changes on other nodes, and those reply "Cursor not found". Running queries displace no keys, and cursors at most a
+ * 16th of maxmemory. */
 #include "core/config/sections/search.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/search_catalog.h"

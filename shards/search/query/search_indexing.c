@@ -12,7 +12,11 @@
  *
  * Only queries on the primary keep such an index alive. With thousands of indexes one may expire some seconds late
  * (CHECKS_MAX), and an expiry waits until the keys of earlier ones have been deleted. While writes wait for eviction,
- * indexing waits too, unless a query inside a transaction or script needs it. */
+ * indexing waits too, unless a query inside a transaction or script needs it.
+ *
+ * A write that adds no data, such as EXPIRE, HDEL or RENAME, waits for the index only while a query is waiting too. A
+ * replica without maxmemory indexes every document. One that ignores its maxmemory still limits a document's growth by
+ * it, as if it were a quarter higher and keys could be evicted. */
 #include "shards/search/query/search_indexing.h"
 
 #include "core/base/mem.h"

@@ -25,7 +25,12 @@
  *       failing queries would have hundreds of connections, and as many running queries on each other node.
  *
  * Each node returns the documents of its rows at once, because a further phase that loads only those of the reply costs
- * more in calls than it saves. */
+ * more in calls than it saves.
+ *
+ * A query costs each shard two messages and each other primary one call, and twice that with scores. A node keeps
+ * nothing between the two phases. There, a call is an ordinary command: it passes the gate, takes turns and waits for
+ * commits. A shard may always run four calls to a node, and further ones than its share wait for their turn. A
+ * connection is closed after ten idle seconds. */
 #include "shards/search/query/search_phase.h"
 
 #include "core/base/mem.h"

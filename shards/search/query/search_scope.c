@@ -16,7 +16,11 @@
  *   I2  All shards begin an attempt under the view that has divided the slots.
  *   I3  An attempt is valid only if no key has left a shard while it ran there. Such a key may or may not have been
  *       counted. Nor may an open slot have been closed, because its new keys would be missing from the list. Any other
- *       later view does no harm: it can only send later writes elsewhere. */
+ *       later view does no harm: it can only send later writes elsewhere.
+ *
+ * To keep the keys of an open slot visible, finish the move with MIGRATE and CLUSTER SETSLOT instead of `fix`. CLUSTER
+ * MIGRATION is not slowed by queries, and does not limit their time. If a key leaves a node while it answers, the node
+ * starts again, and this time MIGRATE waits. */
 #include "shards/search/query/search_scope.h"
 
 #include "core/base/dynarray.h"

@@ -3,7 +3,10 @@
  * It has no state. Each *option* is a directive under another name: DEFAULT_DIALECT is search-default-dialect. A few
  * values are spelled differently too. The caller also needs the permission for CONFIG (core/acl/acl_check.c).
  *
- * It concerns one node, and scripts cannot call it. Options without a directive, such as GC_POLICY, are unknown. */
+ * It concerns one node, and scripts cannot call it. Options without a directive, such as GC_POLICY, are unknown.
+ *
+ * FT.CONFIG HELP * lists the options. An invalid value gets the error of CONFIG SET, but a directive of words that has
+ * no effect, such as search-on-timeout, accepts any word. */
 #include "core/config/config.h"
 #include "core/handlers/cmd.h"
 #include "shards/runtime/server.h"
