@@ -18,7 +18,14 @@
  * restarted waits for the primary. A group that has had the setting before refuses writes during that time. When the
  * setting goes to 0, the commands that wait for a replica finish normally.
  *
- * A forced term waits for a majority too (I11), because its node cannot tell who has heard of its `needed`. */
+ * A forced term waits for a majority too (I11), because its node cannot tell who has heard of its `needed`.
+ *
+ * A replica that was away when the setting was turned on joins when it returns. Until then, a group of three has two
+ * members, and survives the loss of neither. A member that gets REPLICAOF NO ONE by mistake accepts no writes, and
+ * loses nothing once it is a replica again.
+ *
+ * Replicas that all lose their `dir` at once return as new nodes, and the primary cannot tell that the old members
+ * are gone. So unlike Redis, it refuses writes until an operator removes those. No write is lost. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "core/base/num.h"
 

@@ -4,7 +4,11 @@
  * claims it at epoch 8, the slot moves to B. If A then repeats its claim, we send it B's claim in an UPDATE packet.
  *
  * An election produces a unique epoch. Epochs that are taken without one, as after a slot migration, may be equal. The
- * node with the smaller ID then takes a new one. So all nodes that can communicate converge to the same owners. */
+ * node with the smaller ID then takes a new one. So all nodes that can communicate converge to the same owners.
+ *
+ * If both nodes have keys of an open slot, `redis-cli --cluster fix` may change its owner before it moves them. The
+ * source keeps its keys meanwhile, and stays a primary if that was its last slot. A Redis source deletes them if a
+ * heartbeat arrives at that moment. */
 #include "cluster/gossip/ownership.h"
 
 #include "cluster/gossip/heartbeat.h"

@@ -5,7 +5,14 @@
  *
  * A payload has neither the mark of BLESS nor a skip mark, so a command follows for each such mark of an accepted key.
  * If the target lacks or forbids that command, the key moves without the mark. The key stays on the source if there is
- * no reply, or if BLESS fails for another reason. */
+ * no reply, or if BLESS fails for another reason.
+ *
+ * A hash with field TTLs needs a target of Redis 7.4 or Valkey 9, a set with member TTLs Redis 8.12, and an array or
+ * a stream with IDMP or XNACK Redis 8.8. Basalt takes them all.
+ *
+ * After a failover, an open slot is still open on the new primary, which serves its keys. But if a crash has left a
+ * key on both nodes and `redis-cli --cluster fix` stops at it, some keys of the slot may be unserved until the move
+ * ends. */
 #include "cluster/migration/key_transfer.h"
 
 #include "core/base/keyhash.h"

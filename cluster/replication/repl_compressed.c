@@ -3,7 +3,10 @@
  * A frame has its checksum at its end, so damaged commands may have been applied by the time the damage shows. That
  * counts as a failed command, and a full sync follows.
  *
- * The decoder takes a few MiB beside maxmemory, and up to 128 MiB at zstd's highest level. */
+ * The decoder takes a few MiB beside maxmemory, and up to 128 MiB at zstd's highest level.
+ *
+ * Valkey compresses full syncs and commands, and Redis only commands. With repl-compression zstd, a replica also
+ * accepts LZ4, and `yes` means lz4. */
 #include "cluster/replication/repl_compressed.h"
 
 #include "core/base/budget.h"

@@ -22,7 +22,11 @@
  * the line, its unexpected_error_replies is the only sign. Data from a Redis with exchanged names can move only in
  * files.
  *
- * Only the stream of a stock primary is read as this node's own rename-command lines say. */
+ * Only the stream of a stock primary is read as this node's own rename-command lines say.
+ *
+ * A Basalt replica of a stock primary needs that primary's lines, and so do its own Basalt replicas. Tools get the
+ * names that are in the stream. An exchange matters only if one of the two commands can be in the stream: a write,
+ * or one such as PING, SELECT or PUBLISH. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"

@@ -6,7 +6,11 @@
  * set with TTLs.
  *
  * A primary cannot know whether a disconnected replica will return, so the operator can pin the level with
- * repl-feature-level. */
+ * repl-feature-level.
+ *
+ * Under `auto`, the writes of Redis 8.12, including a RESTORE of such a value, are refused while an older replica is
+ * online or in a full sync, or an older server imports slots. Once the data has failed such a full sync, further
+ * attempts refuse no writes, so that an operator can clean the data meanwhile. */
 #include "cluster/replication/repl_relay.h"
 
 #include "core/base/num.h"

@@ -4,7 +4,10 @@
  *
  *   I1  a bare newline is never sent after the RDB file: the replica would count it in its offset.
  *   I2  a replica is never sent a command above its level.
- *   I3  owed_bytes is at most the unsent stream. */
+ *   I3  owed_bytes is at most the unsent stream.
+ *
+ * A replica that reads less than 40 MiB/s, or nothing, runs out of credit. It then has delayed writes by at most 250
+ * ms at a time, and the primary goes on at full speed. */
 #include "cluster/replication/repl_replica.h"
 
 #include "core/base/min_max.h"

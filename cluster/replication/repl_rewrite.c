@@ -15,7 +15,10 @@
  * lacks a frequent command is out of date most of the time.
  *
  * BITOP DIFF, DIFF1, ANDOR and ONE need Redis 8.2. AGGREGATE COUNT needs 8.8, and so does SORT with BY or GET in
- * cluster mode. BYPOLYGON needs Basalt. A Redis or Valkey replica behind a Basalt replica counts as 7.0 for this. */
+ * cluster mode. BYPOLYGON needs Basalt. A Redis or Valkey replica behind a Basalt replica counts as 7.0 for this.
+ *
+ * The replicas that need one command per field are Redis 7.4 and Valkey for RESTORE, and Redis 7.4 also for HSETEX
+ * with KEEPTTL, under the same limit. */
 #include "cluster/replication/repl_rewrite.h"
 
 #include "cluster/replication/repl_names.h"

@@ -1,4 +1,7 @@
-/* repl_types.c: repl-redis-modules has a few words, so it is searched for each effect on a module type. */
+/* repl_types.c: repl-redis-modules has a few words, so it is searched for each effect on a module type.
+ *
+ * The modules that it names must be those of Redis 8.8 or later. The data of any other module goes only to Basalt
+ * and to tools. Each Basalt server in a chain applies its own list. */
 #include "cluster/replication/repl_types.h"
 
 #include "core/command/command_absent.h"

@@ -11,7 +11,11 @@
  *
  * The reason for I1 is that such a replica is worth more stale than empty. So a Redis 7.4 replica that is attached
  * when the first field TTL appears needs repl-unidentified-version. The proof that a replica is newer is the offset
- * that it asks for later, so nothing is stored for each replica. */
+ * that it asks for later, so nothing is stored for each replica.
+ *
+ * A Redis 8.8 that is taken for an older version can get large stream entries in the legacy form: with
+ * `repl-rdb-channel no`, or under `rdb-stream-format legacy`. If it reads only the other form, and has
+ * `sanitize-dump-payload yes`, it refuses the file and stops. Stating its version avoids that. */
 #include "cluster/replication/repl_version.h"
 
 #include "core/base/min_max.h"

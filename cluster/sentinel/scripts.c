@@ -2,7 +2,9 @@
  * with exponential backoff; any other exit status is final.
  *
  * A notification script gets the arguments TYPE TEXT for each warning. A client-reconfig-script gets NAME, leader or
- * observer, start, and the old and the new host and port. */
+ * observer, start, and the old and the new host and port.
+ *
+ * By default, a script is killed after 60 seconds, and the first retry follows after 30. */
 #include "cluster/sentinel/scripts.h"
 
 #include "cluster/sentinel/address.h"

@@ -2,7 +2,10 @@
  *
  * Each expanded value must fit into proto-max-bulk-len, and all together into maxmemory, or else half of the
  * machine's memory. Those that can move to a flash tier may also fill flash-size. For --check-rdb, each only has to
- * fit alone. */
+ * fit alone.
+ *
+ * This quota is for files. A bitmap in a client's RESTORE must fit as with SETBIT, and maxmemory does not limit one
+ * in the commands of a primary or an AOF. */
 #include "persist/rdb/rdb_quota.h"
 
 #include "core/base/min_max.h"

@@ -146,7 +146,8 @@ bool cmd_dump_skip_value(struct exec *x, int db, struct bytes key) {
     return !x->engine->is_replaying;
 }
 
-/* If Basalt lacks the payload's type: replies and returns true. */
+/* If Basalt lacks the payload's type: replies and returns true. A client gets an error, whatever load-error-behavior
+ * is. */
 static bool reply_absent(struct exec *x) {
     char why[RDB_MODULE_WHY_MAX];
     if (!rdb_dump_is_absent(x->argv[3], why))

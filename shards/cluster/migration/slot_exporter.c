@@ -232,7 +232,7 @@ static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) 
 
 /* Checks that the destination knows all these commands. Redis skips a command that it lacks or has under another name,
  * and would take over the slots without those keys. If the check fails, this function frees the commands, fails the
- * task and returns false. */
+ * task and returns false. The source then keeps the slots, and the error names the command. */
 static bool check_commands(const struct shard *shard, struct slot_exporter *exporter, struct buf *commands) {
     const char *why;
     if (exporter->level == REPL_LEVEL_BASALT)

@@ -16,7 +16,10 @@
  *
  *   I1  A sentinel has one shard, so only that shard's thread calls the state machine, and it needs no lock.
  *   I2  env_save returns only when the file is durable or saving has failed, because a vote must not be answered
- *       before. It blocks the event loop on purpose: a sentinel whose disk stalls should enter TILT mode. */
+ *       before. It blocks the event loop on purpose: a sentinel whose disk stalls should enter TILT mode.
+ *
+ * A sentinel that cannot save tries again every second, and CKQUORUM does not count it meanwhile. A running
+ * sentinel may save at any time, which overwrites any edits of the `sentinel`, `user` and `loglevel` lines. */
 #include "shards/cluster/sentinel/sentinel_host.h"
 
 #include "cluster/sentinel/sentinel.h"

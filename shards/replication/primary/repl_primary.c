@@ -4,7 +4,10 @@
  *   I2  at most one piece of output per replica is on its way to the socket. Only the next round may wait for it
  *       (repl_replica.h, "pacing").
  *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on.
- *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond versions.newer_from. */
+ *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond versions.newer_from.
+ *
+ * A replica's output limit also applies during its full sync, and the writes that it has missed count towards it.
+ * After repl-backlog-ttl without replicas, the backlog is freed and the shards stop logging their writes. */
 #include "shards/replication/primary/repl_primary.h"
 
 #include "core/base/mem.h"

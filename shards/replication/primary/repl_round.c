@@ -79,7 +79,8 @@
 #include "shards/storage/persistence/snapshot.h"
 
 /* The minimum time between rounds grows with their cost. It applies only if no reply waits for them, so it delays just
- * what readers of a replica or of an export stream see. */
+ * what readers of a replica or of an export stream see. Held rounds are 1.2 ms apart with 4 shards, and 4.2 ms with
+ * 64. */
 static const struct interval {
     int64_t base_ns, per_shard_ns;
 } merged_interval = {200000, 12500}, held_interval = {1000000, 50000};

@@ -7,7 +7,14 @@
  *
  * Redis skips a command that fails. Basalt lacks some of Redis's types, so by that default a migration would
  * silently lose data. `propagation-error-behavior stop` lets an operator examine the data before a full sync
- * replaces it. */
+ * replaces it.
+ *
+ * After a failed command, the replica shows slave_priority:0 until a full sync succeeds or it is promoted. A command
+ * that is skipped after an error counts in unexpected_error_replies. Of the keys and commands that
+ * load-error-behavior skips, the log names the first 1,000. A primary that sends its scripts instead of their
+ * effects, as with `lua-replicate-commands no`, cannot be followed.
+ *
+ * Like REPLICAOF, repeating CLUSTER REPLICATE retries a failed link at once. */
 #include "shards/replication/replica/replica_policy.h"
 
 #include "core/config/config_db_limits.h"

@@ -6,7 +6,14 @@
  *   I1  socket callbacks only buffer, because they also run inside a busy script.
  *   I2  from its `open` message until its `stop` message returns, a stream belongs to its host, which may also read the
  *       constant fields of the set and use its atomics.
- *   I3  the `line` of the stream in `failed` no longer changes. */
+ *   I3  the `line` of the stream in `failed` no longer changes.
+ *
+ * The streams go to the link's port, with its TLS settings and user, and close with the link. Each takes a file
+ * descriptor on both sides, but the primary's connected_clients leaves it out. The log says why a stream was not
+ * used.
+ *
+ * While writes are held up on one stream, the primary's `lag` and the replica's master_last_io_seconds_ago grow, and
+ * min-replicas-max-lag applies to that lag. */
 #include "shards/replication/replica/replica_streams.h"
 
 #include "core/base/mem.h"

@@ -1,5 +1,9 @@
 /* cmd_replgroup.c: REPLGROUP, an operator's commands for a group under min-replicas-to-ack.
- * On shard 0. */
+ * On shard 0.
+ *
+ * A node that has left its group keeps its data until it next syncs. It is a new node from then on, like one that
+ * has been in another group. A node that has been removed must not be promoted while its old primary exists, because
+ * that primary could take over again without it. */
 #include "core/handlers/cmd.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/role/repl_acceptor.h"

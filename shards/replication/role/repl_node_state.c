@@ -16,7 +16,11 @@
  *
  * A node's identity belongs to its data, so the file is named after dbfilename. That name survives a change of the
  * port, and differs between servers that share a directory for their snapshots. Servers without snapshots may share
- * both. The first of them locks the name, and each of the others uses a name with its port. */
+ * both. The first of them locks the name, and each of the others uses a name with its port.
+ *
+ * The name with a port is witness-PORT.state. The role survives whether the configuration file is writable,
+ * read-only, generated or absent. A changed `replicaof` overrides it, and adding `replicaof no one` is such a
+ * change. */
 #include "shards/replication/role/repl_node_state.h"
 
 #include "core/base/digest/crc64.h"

@@ -3,7 +3,10 @@
  *
  * One sentinel that can lead a failover is enough. So a refusal does not replace another sentinel's "possible" until
  * that has expired. The forecast has a mutex and does not go through shard 0, because the sentinel's next PING would
- * then wait for a long command there. */
+ * then wait for a long command there.
+ *
+ * A node recognizes a Basalt sentinel by the name of its connection. If the sentinel's user lacks +client|setname, a
+ * failover therefore rewrites the node's whole configuration file, as with Redis's sentinels. */
 #include "shards/replication/role/repl_sentinels.h"
 
 #include "cluster/acceptor/elector.h"

@@ -257,6 +257,8 @@ void replication_stop(struct shard *shard) {
 
 /* ---- commands and INFO ---- */
 
+/* For REPLICAOF NO ONE and CLUSTER FAILOVER. Promoting an emptied replica would overwrite the files that still have its
+ * old data, and empty its own replicas. */
 bool replication_admit_promotion(const struct server *server, struct resp_out *out) {
     if (server->repl.replica->data != REPLICA_DATA_LOST || config_flushes_before_sync(server->config))
         return true;

@@ -1,7 +1,10 @@
 /* shard_ports.c: the topology of shard ports: one healthy primary per shard, each with one range of slots.
  *
  * It follows from the configuration alone. The announced host is the address that the client has connected to, so it
- * is reachable whatever `bind` says. */
+ * is reachable whatever `bind` says.
+ *
+ * The ports listen on the addresses of `bind`. Replicas and sentinels belong on the main port. A shard port runs
+ * commands with keys in several slots, but most cluster clients refuse to send them. */
 #include "shards/request/slots/shard_ports.h"
 
 #include "core/command/command_id.h"

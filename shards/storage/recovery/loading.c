@@ -206,6 +206,9 @@ void loading_note_writer(struct loading *loading, bool is_basalt, unsigned rdb_v
                           memory_order_relaxed);
 }
 
+/* A stream or an AOF does not show its writer's settings. Only a snapshot shows the version, so an older Redis causes
+ * harmless warnings after a partial resync, in a slot migration, or in an AOF without one. In a chain of replicas, only
+ * the first Basalt node warns. */
 void loading_note_ambiguous_write(void *shard, struct bytes key, const char *why) {
     enum { ALL_LOGGED_MAX = 16 }; /* after these, only when the count has doubled */
     struct server *server = ((const struct shard *)shard)->server;
