@@ -8,7 +8,10 @@
  *   I3  Input counts at once, except read-ahead under backpressure. That is bounded, and Redis would leave it in the
  *       socket.
  *   I4  Output counts once the periodic walk finds it: most replies are gone within an event loop iteration.
- *   I5  A referenced blob counts once: for its entry, or else in equal shares for the replies that keep it alive. */
+ *   I5  A referenced blob counts once: for its entry, or else in equal shares for the replies that keep it alive.
+ *
+ * Encrypted data that waits to be read or sent counts towards maxmemory-clients. As in Redis, the state of a TLS
+ * session does not, so an idle client is not evicted for it. */
 #include "net/conn.h"
 
 #include "core/base/mem.h"

@@ -10,7 +10,10 @@
  *   I1  `current` is used only under the mutex, which is taken only when a connection starts.
  *   I2  A resumed session skips the certificate check. Each role therefore has its own session ID context: a session
  *       of a client without a certificate must not be accepted on the cluster bus. And a change of a directive
- *       makes a new SSL_CTX, which resumes no session of the old one. */
+ *       makes a new SSL_CTX, which resumes no session of the old one.
+ *
+ * With a second certificate, INFO tls describes the one of the two that expires first. A sentinel has no CONFIG SET, so
+ * only tls-auto-reload-interval reloads its files. */
 #include "net/tls_context.h"
 
 #include "core/base/digest/crc64.h"

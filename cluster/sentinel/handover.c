@@ -11,7 +11,9 @@
  *   I1  Only INFO is evidence of a request. Any client can publish the message.
  *   I2  A failover starts only if it is likely to succeed, because the voters start none for twice failover-timeout.
  *   I3  Only a replica that has the last write is chosen (replicas.c), and only while the request stands.
- *   I4  A node gets a hello only in the state NONE. PUBLISH would wait for the pause and block the sentinel link. */
+ *   I4  A node gets a hello only in the state NONE. PUBLISH would wait for the pause and block the sentinel link.
+ *
+ * A sentinel logs +handover when it accepts a request, and -handover with its reason when it declines. */
 #include "cluster/sentinel/handover.h"
 
 #include "cluster/sentinel/election.h"

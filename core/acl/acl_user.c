@@ -4,7 +4,9 @@
  * not reveal which one matched.
  *
  * Users point to their roles, because a lookup in each check would slow every command. ACL SETROLE pays instead: it
- * occupies shard 0 for a time that grows with the role's users. A user with an unlimited role skips all checks. */
+ * occupies shard 0 for a time that grows with the role's users. A user with an unlimited role skips all checks.
+ *
+ * A role takes only the rules of selectors, so `reset` is an error there. */
 #include "core/acl/acl_user.h"
 
 #include "core/acl/acl_describe.h"

@@ -16,7 +16,10 @@
  *   I4  The thread's OpenSSL error queue is empty between calls; SSL_get_error depends on that.
  *
  * With TLS, a large value is copied twice more in each direction. A handshake step delays the shard's other clients by
- * up to about a millisecond with RSA-2048. */
+ * up to about a millisecond with RSA-2048.
+ *
+ * Each handshake runs on its connection's shard, so handshakes use all cores. The failure "the peer does not use TLS"
+ * means a plain client on the TLS port, or a link to a plain port. */
 #include "core/io/io_tls.h"
 
 #include "core/base/buf.h"

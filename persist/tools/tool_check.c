@@ -1,7 +1,9 @@
 /* tool_check.c: checks the files for --check-rdb and --check-aof. No file is modified.
  *
  * This is the first pass of both tools, which finds damage: it verifies the framing and the checksums, and computes the
- * consistent cut as at startup (persist/aof/aof_cut.h). Whether the contents load is left to the start's own code. */
+ * consistent cut as at startup (persist/aof/aof_cut.h). Whether the contents load is left to the start's own code.
+ *
+ * A single segment or .incr.aof file cannot be loaded alone, so it gets only this pass. */
 #include "persist/tools/tool_check.h"
 
 #include "core/base/mem.h"

@@ -17,7 +17,15 @@
  *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut.
  *
  * Replaced files keep their owner and mode, also under sudo. A cut drops a replica's unapplied writes. So does a
- * repair, unless it finds only what a crash of the process leaves. */
+ * repair, unless it finds only what a crash of the process leaves.
+ *
+ * A repair can also drop some writes from before the damage, and leaves nothing if that is near the start. So a
+ * snapshot may have more of the data; `ls -l` shows when each file was last written. NAME.damaged lies beside the
+ * segments, and has one shard's commands in the Redis protocol, between lines that begin with #. An operator can repeat
+ * single writes from it by hand, and then delete it.
+ *
+ * A FLUSHALL is undone by deleting its line and repairing. The commit journal can put that line back if the server has
+ * crashed under appendfsync always within about three seconds of the command. */
 #include "persist/tools/tool_fix.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -2,7 +2,10 @@
  *
  * The result, the scores and the work are those of an index that has only the visible documents. A first pass asks the
  * key filter about every document. A second tests each visible one by its record, and counts the statistics for the
- * scores on the way. The cost is therefore in proportion to the index, however few documents match. */
+ * scores on the way. The cost is therefore in proportion to the index, however few documents match.
+ *
+ * A hidden document adds one bit to the query's memory, and the time to skip it, which search-timeout does not
+ * count. */
 #include "core/search/index/search_match_internal.h"
 
 bool search_match__select(struct search_match *match, struct budget *budget) {

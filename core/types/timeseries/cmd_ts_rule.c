@@ -7,7 +7,10 @@
  * pipelined, and a MULTI with them stops all shards.
  *
  * If the keys of a rule are on different shards, writes, TS.INFO and reads with LATEST are not pipelined on a
- * primary either, and closing a bucket takes a transaction across both shards. */
+ * primary either, and closing a bucket takes a transaction across both shards.
+ *
+ * Creating a rule needs read and write access to its source, and write access to its destination. The rule stays in
+ * effect if its creator loses that access. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/handlers/cmd_memory.h"

@@ -19,7 +19,10 @@
  *   I2  Every shard installs the tables in the order in which they were made. This holds because all updates use the
  *       same scatter_gather_ops, and each is sent in the step that makes its table.
  *   I3  Only the holder of shard 0's baton makes tables.
- *   I4  While `requirepass` is set, no file leaves the user `default` with `nopass`. Only ACL SETUSER can do that. */
+ *   I4  While `requirepass` is set, no file leaves the user `default` with `nopass`. Only ACL SETUSER can do that.
+ *
+ * Long work that has begun is completed even if a change forbids it: KEYS on a large database, a save, or the sending
+ * of keys that MIGRATE has read. */
 #include "shards/execute/acl/acl_update.h"
 
 #include "core/base/mem.h"

@@ -26,7 +26,11 @@
  * state unnoticed. A restore replays that file on one thread.
  *
  * A backup's directory needs room for a snapshot and all writes until the seal. If a backup fills the AOF's disk,
- * writes fail or wait until its files are deleted. */
+ * writes fail or wait until its files are deleted.
+ *
+ * A backup stays `pending` while another snapshot or an AOF rewrite runs. One that fails has its files deleted, and
+ * clients are served as before. If a shutdown has not waited for that, the files remain as after a crash. Redis loads a
+ * sealed backup if it has the types and modules of the data. */
 #include "shards/replication/backup/backup.h"
 
 #include "cluster/replication/repl_stream.h"

@@ -31,7 +31,18 @@
  *
  * Without min-replicas-to-ack, a handover can lose writes that Redis would never have accepted: the successor may stop
  * a moment later, and return last. So a primary that keeps its data then hands over only when asked to, as in
- * Valkey. */
+ * Valkey.
+ *
+ * The clients that are disconnected include blocked and subscribed ones. A primary that exits without a handover is
+ * replaced after down-after-milliseconds and an election of about a second, or after cluster-node-timeout, unless it
+ * returns first. If no Basalt sentinel is connected, or SHUTDOWN SAVE skips the handover, its log does not mention the
+ * sentinels. After a FAILOVER without electors, both nodes need CONFIG REWRITE, or the former primary restarts as a
+ * primary.
+ *
+ * Stopping a whole group can change its roles. A primary that hands over while its electors still run leaves a
+ * successor that accepts writes. If the sentinels start before that successor, they may promote another node, which
+ * without min-replicas-to-ack loses those writes. With that setting, a primary that is the last to load its data may be
+ * replaced too. */
 #include "shards/replication/role/repl_handover.h"
 
 #include "cluster/sentinel/sentinel.h"

@@ -45,7 +45,8 @@ bool search_indexing_is_flushed(const struct shard *shard);
 /* Logs that a TEMPORARY index has expired without its keys, for the reason `why`. */
 void search_indexing_log_kept(const struct shard *shard, struct bytes name, struct bytes why);
 
-/* True if the drop of an expired index may delete more keys now. On shard 0. */
+/* True if the drop of an expired index may delete more keys now. The creator's permissions are thus checked again
+ * before each slice of the deletion. On shard 0. */
 bool search_indexing_may_go_on(const struct shard *shard, uint64_t index_id);
 
 /* Tells shard 0 that a TEMPORARY index is in use, so that it does not expire. For a command that runs on this shard

@@ -1,7 +1,10 @@
 /* prefix_walk.c: scans the tables. Every value knows its size, so a large collection costs no more than a short string.
  *
  * How well a value compresses depends on the other values of its database (docs/SECURITY.md). A user from whom some of
- * those are hidden therefore gets key_size_in_isolation, which may be slow. */
+ * those are hidden therefore gets key_size_in_isolation, which may be slow.
+ *
+ * A report can still show such a user that memory is full: a value on flash takes less RAM, and under allkeys-auto the
+ * writes of all users make keys idle. */
 #include "shards/server/prefixes/prefix_walk.h"
 
 #include "core/exec/databases.h"

@@ -2,7 +2,10 @@
  * changes no file.
  *
  * --check-settings leaves out the stored files, for a service manager that checks before every start. Reading them
- * would delay that start, and a check that is repeated until it passes could let it load files during their repair. */
+ * would delay that start, and a check that is repeated until it passes could let it load files during their repair.
+ *
+ * Ports in use, capabilities, resource limits and the directory of unixsocket are not checked, because they depend on
+ * the service's unit or on a running server. */
 #include "core/base/text/text_lines.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"

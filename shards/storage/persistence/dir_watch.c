@@ -21,7 +21,9 @@
  * and fill the disk. A crash before the rewrite loses the data, also under appendfsync always. The check sees no damage
  * past a file's header.
  *
- * Checking the path at each write would add a lookup to every iteration of the event loop. */
+ * Checking the path at each write would add a lookup to every iteration of the event loop.
+ *
+ * Saves work again once a deleted `dir` has been created anew, for the server's user. */
 #include "shards/storage/persistence/dir_watch.h"
 
 #include "core/base/mem.h"

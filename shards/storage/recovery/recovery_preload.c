@@ -14,7 +14,11 @@
  *   I4  A directive that was left in the configuration discards no saved write. Each restore records its value in
  *       the file DBFILENAME.preloaded before clients are served, and a start that would repeat it is refused.
  *
- * Ignoring a repeated preload-file instead would skip a restore that was meant. */
+ * Ignoring a repeated preload-file instead would skip a restore that was meant.
+ *
+ * A file that is missing, incomplete or cannot be loaded stops the start. Without appendonly, dbfilename has the
+ * previous data until the next save. A backup's writes are replayed by one thread, so it loads more slowly than a
+ * snapshot. */
 #include "core/config/sections/aof.h"
 #include "core/config/sections/snapshots.h"
 #include "core/os/runtime_file.h"

@@ -14,7 +14,10 @@
  * would overwrite, as by RENAME, is deleted. The copies are named NAME.unloadable, or NAME.unloadable.1 and so on if
  * a different one exists, and are never deleted; with their old names they load on another server. An imported Redis
  * AOF needs none, because the import keeps its files. A value whose end cannot be found cannot be skipped: one of an
- * unknown RDB type, or an invalid one above 2 MiB in a compressed file. */
+ * unknown RDB type, or an invalid one above 2 MiB in a compressed file.
+ *
+ * The log names the copies, or the place of the imported files. The copies of an AOF load from an otherwise empty
+ * appenddirname. */
 #include "core/config/sections/snapshots.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"

@@ -6,7 +6,10 @@
  *   I1  The keys file has the effects of all frames, so the cut must keep them all.
  *   I2  Unless it is guarded, the file is deleted before it is read. So a load that ends the process, as for lack of
  *       memory, is not repeated.
- *   I3  Scripts and statistics take effect only after the checksum has been verified. */
+ *   I3  Scripts and statistics take effect only after the checksum has been verified.
+ *
+ * A save replaces the keys file atomically, so a damaged one is a reason to check the disk. A cache that starts empty
+ * instead sends every read on to the application's database until it has filled again. */
 #include "cluster/replication/repl_received.h"
 #include "core/config/sections/memory.h"
 #include "shards/runtime/server.h"

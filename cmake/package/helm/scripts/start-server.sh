@@ -6,6 +6,7 @@
 # - The named primary does not start while another server runs, because it may have lost writes or its volume. If the
 #   sentinels cannot replace it and it has its files, it starts after the time of two attempts.
 # - With an empty volume and known replicas, it waits for a person, who knows which copy to keep.
+#   With min-replicas-to-ack, that person starts both replicas, because one is too few for an election.
 #
 # The scripts and the configuration are annotations of the pod, so they change in one step with its image and limits.
 . /run/chart/common.sh
