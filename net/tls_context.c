@@ -13,7 +13,10 @@
  *       makes a new SSL_CTX, which resumes no session of the old one.
  *
  * With a second certificate, INFO tls describes the one of the two that expires first. A sentinel has no CONFIG SET, so
- * only tls-auto-reload-interval reloads its files. */
+ * only tls-auto-reload-interval reloads its files.
+ *
+ * If an automatic reload keeps the old files, usually only one of a certificate and its key has been replaced so
+ * far. */
 #include "net/tls_context.h"
 
 #include "core/base/digest/crc64.h"

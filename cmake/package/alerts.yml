@@ -1,5 +1,7 @@
 # Alerting rules for Prometheus. Adapt the thresholds. Each `runbook` is a section of the troubleshooting guide.
 # If the scrape job is not called "basalt", change the first rule: it covers other jobs only for a day after their last answer.
+# For a cache, BasaltDown and BasaltHostMemoryLow matter most. Next come BasaltNotReady, BasaltRestarting (without persistence, the
+# cache is empty each time), BasaltOutOfMemory, BasaltResidentMemoryHigh, BasaltShardSaturated and the two rules on connections.
 groups:
   - name: basalt
     rules:

@@ -1,6 +1,9 @@
 /* rdb_decompress.c: reads Valkey's envelope, and gives liblz4 and libzstd one interface.
  *
- *   I1  The result does not depend on how the input is split: the first byte tells an envelope from a frame. */
+ *   I1  The result does not depend on how the input is split: the first byte tells an envelope from a frame.
+ *
+ * A file that is truncated or cannot be decompressed may be a bad copy. If a new copy fails too, the server that
+ * wrote it can save it again with `rdbcompression yes`, which does not compress the file as a whole. */
 #include "core/rdb/rdb_decompress.h"
 
 #include "core/base/min_max.h"

@@ -8,7 +8,9 @@
  * are zero, so cursors are about as large as the number of buckets, and always below 2^30 * shard count.
  *
  * Expired keys are skipped. SCAN deletes them afterwards, because the scan callback must not modify the table. For the
- * same reason, RM alternates between scanning a few keys and deleting the matches. */
+ * same reason, RM alternates between scanning a few keys and deleting the matches.
+ *
+ * One call goes from shard to shard until COUNT is used up. Inside MULTI or a script it is atomic. */
 #include "core/handlers/generic/cmd_scan.h"
 
 #include "core/ds/glob.h"

@@ -239,7 +239,9 @@ static void reply_offsets(struct exec *x, struct bytes s, struct bit_listing lis
     resp_defer_array(x->out, mark, (size_t)count);
 }
 
-/* BITRANGEINTARRAY key start end [BYTE | BIT] [LIMIT count] [ZEROS]. The range is that of BITCOUNT. */
+/* BITRANGEINTARRAY key start end [BYTE | BIT] [LIMIT count] [ZEROS]. Lists the offsets of the ones, or of the zeros, in
+ * a range like that of BITCOUNT. The command fails beyond 50,000 offsets for each millisecond of command-work-limit;
+ * LIMIT avoids that. */
 void cmd_bitrangeintarray(struct exec *x) {
     struct key_view kv;
     struct bit_listing listing;

@@ -6,7 +6,7 @@
  * Single-key PFCOUNT caches its estimate in the value. That modifies the string, so the PFCOUNT is propagated.
  * PFMERGE across shards is propagated as the resulting string.
  *
- * A corrupt value gets INVALIDOBJ, also where Redis does not notice it. */
+ * A corrupt value gets INVALIDOBJ, also where Redis does not notice it. PFSELFTEST is shorter than Redis's. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/encodings.h"

@@ -3,7 +3,11 @@
  * Members move one at a time, so even a large move needs no second copy of the set. They are propagated in batches, as
  * a ZREM of the source and a ZADD of the destination. Every replica knows those, and each names only one key.
  *
- * The reply lists the moved members with their scores. */
+ * The reply lists the moved members with their scores.
+ *
+ * A move is atomic, on any shards. ZMOVE takes the member with the lowest score (MIN), the one with the highest
+ * (MAX), or all of a range (BYSCORE). With COUNT, it takes up to that many. BZMOVE waits up to its timeout for a
+ * member, and ZMOVEMEMBER moves the named ones. */
 #include "core/exec/effect_batch.h"
 #include "core/handlers/opts.h"
 #include "core/handlers/zset/cmd_zset.h"

@@ -3,7 +3,9 @@
  * Each variant is parsed into one struct zrange. The range and LIMIT are then reduced to a first rank and a count.
  * All but ZRANGESTORE also take the option XX of Valkey 9.2.
  *
- * ZRANGESTORE keeps a score of -0, which Redis may turn into 0 in a large sorted set. */
+ * ZRANGESTORE keeps a score of -0, which Redis may turn into 0 in a large sorted set.
+ *
+ * BYLEX among unequal scores has no specified result, and may differ from Redis's. */
 #include "core/handlers/zset/cmd_zset.h"
 
 #include "core/base/min_max.h"

@@ -27,7 +27,9 @@
  * who may delete them.
  *
  * If the creator of a TEMPORARY index is missing, off or no longer allowed at its expiry, the index is dropped with a
- * warning, and its keys stay. */
+ * warning, and its keys stay.
+ *
+ * Every shard keeps a copy of a definition, so its size counts towards maxmemory once for each shard. */
 #include "core/search/catalog/cmd_ft_define.h"
 
 #include "core/base/mem.h"

@@ -13,6 +13,8 @@
  * to a fixed allowance plus an amount in proportion to the document. The steps are also spent from the command's budget
  * (exec_spend), so a killed command fails as if it had no steps left.
  *
+ * Paths are evaluated as in RedisJSON, for clients and in a replay alike.
+ *
  * Unlike in RedisJSON 8.8:
  *
  *   - Errors for invalid JSON and paths have other words. An invalid path among several, or one that is not UTF-8, is
@@ -63,8 +65,6 @@ bool json_call_spend(struct json_call *call, uint64_t steps) {
     return json_matches_spend(&call->matches, steps);
 }
 
-/* In a replay, paths are evaluated as RedisJSON does, because the command may come from Redis. That is harmless for
- * Basalt's own effects, which have only paths that both read alike. */
 bool json_call_try_open(struct json_call *call, struct exec *x, struct bytes key, bool is_write) {
     *call = (struct json_call){.x = x,
                                .doc.seed = x->engine->hash_seed,

@@ -5,10 +5,7 @@
  * That order is visible, because the last member of an object moves into the position of a deleted one.
  *
  * A command with a plain path (json_path.h) is propagated unchanged. For any other path, a new command is built for
- * each place, since a Redis replica would refuse the path or find other matches.
- *
- * A write whose path Redis might read differently is propagated as one command per match, so that a replay can always
- * evaluate paths as Redis does. */
+ * each place, since a Redis replica would refuse the path or find other matches. */
 #include "core/base/dynarray.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/json/cmd_json.h"

@@ -1,7 +1,7 @@
 /* cmd_stream_info.c: XINFO STREAM, GROUPS and CONSUMERS.
  *
- * Streams use no radix tree here. For compatibility, "radix-tree-keys" and "radix-tree-nodes" are derived from the
- * number of stream nodes. */
+ * Streams use no radix tree here. For compatibility, "radix-tree-keys" is the number of stream nodes, and
+ * "radix-tree-nodes" is one more. */
 #include "core/base/min_max.h"
 #include "core/types/stream/cmd_stream.h"
 #include "core/types/stream/stream_idmp.h"

@@ -9,7 +9,10 @@
  * A server at maxmemory must let consumers work off a stream, but the entries of the pending entries list (PEL) can
  * take many times the memory of their messages. XREADGROUP therefore delivers only as many new messages as fit into the
  * overdraft, the small amount by which such commands may exceed maxmemory (core/handlers/cmd_memory.h). A consumer
- * without pending messages always gets one. */
+ * without pending messages always gets one.
+ *
+ * New consumers take from the overdraft too, so a full server admits only a few. Workers that restart under their
+ * old names need no room for them. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/exec/lent.h"

@@ -266,7 +266,8 @@ static enum acl_kind acl_update_kind_of(struct bytes word) {
     return bytes_is_word(word, acl_kind_word(ACL_ROLE)) ? ACL_ROLE : ACL_USER;
 }
 
-/* Gives a table with the names that external lines declare, and reports the first conflict. */
+/* Gives a table with the names that external lines declare, and reports the first conflict. CONFIG REWRITE then writes
+ * nothing. It can be repeated once an included file is corrected, but a changed command line needs a restart. */
 static struct acl_users *acl_update_find_external(const struct server *server, struct bytes file,
                                                   struct buf *conflict) {
     struct acl_rules rules = acl_update_rules(server);

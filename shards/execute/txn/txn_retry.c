@@ -14,7 +14,10 @@
  *
  * Only the need for all shards is recorded in escalations.h. Failures and sizes are not, so a small call never pays for
  * a large one, and each large call first runs up to its limit. A rollback unloads no script, so an EXEC whose retry
- * fails because of WATCH may have added its scripts to the cache. */
+ * fails because of WATCH may have added its scripts to the cache.
+ *
+ * A transaction that asks for a missing script and then loads one cannot be rolled back, because its retry could
+ * find that script. If it may need undeclared keys, it stops all shards instead. */
 #include "shards/execute/txn/txn_retry.h"
 
 #include "core/base/mem.h"

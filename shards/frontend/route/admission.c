@@ -2,7 +2,9 @@
  * Once admitted, a part of the command on another shard cannot fail for these reasons.
  *
  * Commands of one pipeline run on their shards at the same time. So if one write fills the server and a DEL then makes
- * room, a later write on another shard can still get the OOM error. */
+ * room, a later write on another shard can still get the OOM error.
+ *
+ * During FAILOVER, a REDIRECT waits until the target is the primary (GATE_FOR_REDIRECT). */
 #include "shards/frontend/route/admission.h"
 #include "cluster/migration/slot_task.h"
 #include "core/base/num.h"

@@ -5,7 +5,11 @@
  *   I1  Only the main thread raises idle_ms, by compare-and-swap, so it never undoes a report of progress.
  *
  * A stall by itself neither changes the reply to PING nor starts a failover. A write that has run, and only waits for
- * its own append to the AOF, is no stall: health reports it as disk-stuck. */
+ * its own append to the AOF, is no stall: health reports it as disk-stuck.
+ *
+ * The AOF and the flash tier need all shards to make progress, so a long command can stall them although the device
+ * is sound. A replica that stops reading holds up writes for less than a second (REPL_CREDIT_MS), so a stall of that
+ * cause points to a busy shard too. */
 #include "shards/request/gate/gate_cause.h"
 
 #include "core/base/time_units.h"

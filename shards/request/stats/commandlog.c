@@ -5,7 +5,9 @@
  * request is noticed by the general parser, which sends its window to the slow path.
  *
  *   I1  An entry reaches the coordinator before its command's reply (the inbox is FIFO and the reply is sent later),
- *       so the connection is still alive when its address and name are read. */
+ *       so the connection is still alive when its address and name are read.
+ *
+ * The calls inside a script count neither as large requests nor as large replies. */
 #include "shards/request/stats/commandlog.h"
 
 #include "core/base/mem.h"

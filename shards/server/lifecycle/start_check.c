@@ -1,7 +1,11 @@
 /* start_check.c: checks the files and ports before a start.
  *
  * Without the check of the files, the first sign of a wrong permission would be a failed save, when memory holds the
- * only copy of the data. */
+ * only copy of the data.
+ *
+ * A snapshot is usually unreadable because it was copied with `sudo cp`, and so belongs to root. As in Redis, a
+ * server that cannot save may start all the same. Each server on a machine needs its own ports, including
+ * metrics-port; `ss -ltnp` shows who has one. */
 #include "shards/server/lifecycle/start_check.h"
 
 #include "core/base/buf.h"

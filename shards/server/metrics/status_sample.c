@@ -1,7 +1,11 @@
 /* status_sample.c: subtracts the counters and histograms of two reports.
  *
  *   I1  Every name comes from status.def, the command table or the server's own error codes, never from a client or
- *       from rename-command, so none needs escaping or holds data. */
+ *       from rename-command, so none needs escaping or holds data.
+ *
+ * Any other error code may have been chosen by a script, and counts as `other`. With `latency-tracking no` there are
+ * no histograms, so a command's longest run is its mean in the sample, and the page shows the highest of those
+ * means. */
 #include "shards/server/metrics/status_sample.h"
 
 #include "core/base/mem.h"

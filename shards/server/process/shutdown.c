@@ -624,7 +624,7 @@ void shutdown_finish(struct server *server) {
         is_drained &= tier_is_drained(server->shards[i]);
     if (!save_for_restart(server, server->has_failed || !is_drained))
         server->has_failed = true;
-    if (!is_drained) {
+    if (!is_drained) { /* the AOF has been closed as usual */
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Exiting without waiting for the stalled flash device. Check it before the next start.");
         shutdown_exit(server, 1);

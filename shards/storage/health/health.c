@@ -3,7 +3,10 @@
  * A script that delays PING also delays all writes on a primary with replicas, because a failover may follow, and the
  * other shards would go on acknowledging writes. From busy-reply-threshold on, reads then get BUSY on all shards. PING
  * waits for only one delay, so overlapping ones do not add up. A replica that has stopped applying stops acknowledging,
- * so that any primary shows its lag. */
+ * so that any primary shows its lag.
+ *
+ * A replica with a reason that has any effect reports priority 0 to sentinels. With HEALTH_STOPS_STREAM, it also
+ * reports its link as down. */
 #include "shards/storage/health/health.h"
 
 #include "core/base/buf.h"

@@ -16,7 +16,10 @@
  * configuration file of Redis has that value.
  *
  * A pass takes time in proportion to the data, not to the fragmentation. Gaps that are too short for every remaining
- * block close only in part, until their neighbours are rewritten. */
+ * block close only in part, until their neighbours are rewritten.
+ *
+ * One shard cannot use the partly used pages of another. So a load that moves between hash tags fragments memory,
+ * and without maxmemory only activedefrag frees those pages. */
 #include "shards/storage/memory/defrag.h"
 
 #include "core/base/min_max.h"

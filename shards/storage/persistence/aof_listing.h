@@ -2,7 +2,8 @@
  *
  * The manifest lists the journal whenever the segments may depend on it, so that no version loads them without it. A
  * start or a rewrite under appendfsync always lists it at once. This module does the rest:
- *   - It lists the journal when the policy becomes `always` later, or the first attempt has failed.
+ *   - It lists the journal when the policy becomes `always` later, or the first attempt has failed, as on a full
+ *     disk. It tries that once a second.
  *   - It records the journal's progress in the tail table once a second.
  *   - It unlists the journal when the AOF has been closed with all segments fsynced.
  *

@@ -1,5 +1,6 @@
 """Each status that COMPATIBILITY.md or CONFIG.md gives for an addition of Redis 8.10, Redis 8.12 or Valkey 9.2 is true of the server.
-docs/tools/newer_peers.py has the examples, and names the sources."""
+docs/tools/newer_peers.py has the examples, and names the sources.
+The expected replies are fixed; no such peer is run."""
 
 import re
 import runpy

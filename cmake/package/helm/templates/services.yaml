@@ -11,6 +11,7 @@ metadata:
     basalt/metrics: "true"
 spec:
   clusterIP: None
+  # Some nodes become ready only after they have reached each other.
   publishNotReadyAddresses: true
   selector: {{- include "basalt.selector" (list $ $role) | nindent 4 }}
   ports:
