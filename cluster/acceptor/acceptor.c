@@ -51,7 +51,11 @@
  *
  * It does not protect the writes that are acknowledged before the first membership, when the primary cannot be fenced
  * yet. A replaced primary can serve old data to readers until it learns of its successor. A node that is restored from
- * a volume snapshot looks like one that has fallen behind, and vouches as such. */
+ * a volume snapshot looks like one that has fallen behind, and vouches as such.
+ *
+ * A cluster's or sentinel's epoch could not serve as the term, because stock nodes raise it too. It only tells clients
+ * where the primary is, so the voters may be of any make. Of two members, each is an election quorum by itself, so the
+ * survivor may not replace the other. */
 #include "cluster/acceptor/acceptor_internal.h"
 
 uint64_t acceptor__random_name(struct acceptor *w) {

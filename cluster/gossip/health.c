@@ -10,7 +10,10 @@
  *
  * A replica also declares its primary failed when an unknown node answers at that address: the primary has lost its
  * files, and Redis voters never report such a node. A failed primary that answers again stays failed for two node
- * timeouts, so that an election can finish, unless it has no replicas. */
+ * timeouts, so that an election can finish, unless it has no replicas.
+ *
+ * Those reports take a number of packets that is linear in the number of nodes. Redis and Valkey nodes report only with
+ * their next heartbeats. In a partition, the majority may elect a successor before the minority stops writing. */
 #include "cluster/gossip/health.h"
 
 #include "cluster/gossip/heartbeat.h"

@@ -37,7 +37,12 @@
  *       So under min-replicas-to-ack the destination *defends* the slot: it keeps it, and claims it again. That ends
  *       when the voters have had time to learn of the claim, because they then refuse such a candidate.
  *   I6  A start deletes no keys of an importing, claimed or kept slot.
- *   I7  The peer of a move is the current primary of the other shard, as far as this node knows. */
+ *   I7  The peer of a move is the current primary of the other shard, as far as this node knows.
+ *
+ * Under min-replicas-to-ack, a handoff pauses writes for two more round trips to replicas, and for as long as the
+ * destination has no primary. So even a primary without slots must be able to fail over. A timeout cannot replace that
+ * wait, because an election takes longer than clients would accept. If the source decided the outcome, no write would
+ * wait for a missing node, but Basalt would need a second protocol beside that of Redis. */
 #include "cluster/gossip/moves.h"
 
 #include "cluster/gossip/heartbeat.h"

@@ -26,7 +26,11 @@
  *
  * A Basalt replica of a stock primary needs that primary's lines, and so do its own Basalt replicas. Tools get the
  * names that are in the stream. An exchange matters only if one of the two commands can be in the stream: a write,
- * or one such as PING, SELECT or PUBLISH. */
+ * or one such as PING, SELECT or PUBLISH.
+ *
+ * The refusal of a replica ends by itself, because one write must not end replication for good.
+ *
+ * Only the stream of a stock primary is read as this node's own rename-command lines say. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"

@@ -5,6 +5,9 @@
  * atomic slot migration is not checked. MIGRATE to a node with that setting drops the mark of BLESS, and fails for a
  * set with TTLs.
  *
+ * A write of Redis 8.12 is refused while an older replica is online, because one command would otherwise remove that
+ * replica in the middle of an upgrade.
+ *
  * A primary cannot know whether a disconnected replica will return, so the operator can pin the level with
  * repl-feature-level.
  *

@@ -9,6 +9,9 @@
  * Under `auto`, a Redis 8 counts as 8.0, or in cluster mode as 8.8, and an unidentified replica as 7.0. Stream entries
  * have one form for each setting, so with large entries, Redis 8.8 and older replicas cannot share a setting.
  *
+ * A Basalt replica with stock replicas behind it counts as Redis 7.0. A peer without `capa psync2` is a tool. It is
+ * never promoted, so it gets what Redis 8.8 would send.
+ *
  * The reason for I1 is that such a replica is worth more stale than empty. So a Redis 7.4 replica that is attached
  * when the first field TTL appears needs repl-unidentified-version. The proof that a replica is newer is the offset
  * that it asks for later, so nothing is stored for each replica.

@@ -4,7 +4,9 @@
  * min-replicas-to-ack, CKQUORUM ignores it, because start-up scripts wait for its OK before there are replicas.
  *
  * The data nodes get it every 2 seconds, so a replica that has stopped shows within that time. A lost sentinel shows
- * only after down-after-milliseconds. */
+ * only after down-after-milliseconds.
+ *
+ * The primary cannot make the forecast itself, because it knows neither the replicas' priorities nor the sentinels. */
 #include "cluster/sentinel/forecast.h"
 
 #include "cluster/sentinel/address.h"

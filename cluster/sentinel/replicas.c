@@ -4,7 +4,9 @@
  * A sentinel normally waits before it corrects a node's role, because a peer may just have promoted the node. It does
  * not wait for a *stray*: a node that has just been introduced, or has restarted while the sentinel hears enough of its
  * peers. Replicas without an offset are compared by the times of their AOFs. That is only an estimate: it depends on
- * the clocks, and a rewrite or an earlier start also changes the files. */
+ * the clocks, and a rewrite or an earlier start also changes the files.
+ *
+ * By offsets alone, a replica that was stopped cleanly would always beat one that has crashed, however stale it is. */
 #include "cluster/sentinel/replicas.h"
 
 #include "cluster/acceptor/elector.h"

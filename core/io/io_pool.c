@@ -13,7 +13,11 @@
  *     Closing waits for those alone, so another io's hung operation does not delay an idle io.
  *
  * At start-up, the AOF gets one thread per shard and at most 16, and snapshots one per shard and at most 8. With the
- * AOF on, each further shard tries to start one more. */
+ * AOF on, each further shard tries to start one more.
+ *
+ * The two kinds are separate so that a hung snapshot holds no thread of the AOF. If the thread limit makes shards share
+ * one, the fsync of a segment may wait for those of others. The commit journal needs only one thread, but large writes
+ * bypass it. */
 #include "core/io/io_pool.h"
 
 #include "core/base/mem.h"

@@ -15,6 +15,9 @@
  *       buffers.
  *   I4  The thread's OpenSSL error queue is empty between calls; SSL_get_error depends on that.
  *
+ * Kernel TLS would save a copy, but covers only some ciphers, and would still need this path for control records.
+ * Threads for handshakes would add a handover in each direction.
+ *
  * With TLS, a large value is copied twice more in each direction. A handshake step delays the shard's other clients by
  * up to about a millisecond with RSA-2048.
  *

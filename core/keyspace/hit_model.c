@@ -10,7 +10,9 @@
  *
  * A replay teaches the model nothing, and a deletion is never a hit, because evictions reach the AOF and the replicas
  * as deletions. The measured rates are saved only for a warm restart, and the ghosts never. Until they are learned
- * again, keys are ranked by uses and age. */
+ * again, keys are ranked by uses and age.
+ *
+ * Learning the rates takes a few turnovers of the cache. */
 #include "core/keyspace/hit_model.h"
 
 #include "core/base/mem.h"

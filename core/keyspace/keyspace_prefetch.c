@@ -11,7 +11,9 @@
  * GCC removes calls to functions that only prefetch, so all code must use prefetch_line.
  *
  * A command that prefetches its own keys hashes each of them twice. Keys that are lent, or used in a global
- * transaction, are not prefetched. */
+ * transaction, are not prefetched.
+ *
+ * Prefetching the nodes of sorted sets for a whole pipeline gains nothing. */
 #include "core/keyspace/keyspace_internal.h"
 
 #include "core/base/mem.h"

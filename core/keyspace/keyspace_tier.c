@@ -3,7 +3,10 @@
  *   I1  The class of an entry depends on the size of its block, and not on how much of that it uses. Most edits
  *       therefore change nothing here.
  *   I2  Without a flash tier, only marked entries and stubs are counted. A keyspace that is not classified has neither,
- *       so it can begin to be at any time. */
+ *       so it can begin to be at any time.
+ *
+ * An entry is compressible by a mark, and not by a rule. So existing keys can get it bit by bit when compression is
+ * turned on, and a value that has failed to shrink can lose it. */
 #include "core/keyspace/keyspace_tier.h"
 
 #include "core/base/min_max.h"

@@ -3,7 +3,10 @@
  * A change follows three pointers that are rarely cached, so changes are applied in batches, whose misses overlap.
  *
  * The index changes only when a key is created or deleted, which it makes a little more expensive. Lookups do not use
- * it. */
+ * it.
+ *
+ * With the slot in the top bits of a key's position, no index would be needed. But hash tags and partial ownership
+ * would make the table uneven, which defeats uniform sampling for eviction, and limits the size of a slot. */
 #include "core/keyspace/slot_index.h"
 
 static struct prefix_set *keys_find(const struct slot_index *index, unsigned slot) {

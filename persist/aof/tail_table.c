@@ -17,7 +17,11 @@
  * records the identity of the table's file, which a power loss preserves and a copy does not.
  *
  * Writes to the segments never sync the table. It is synced only by a start or a repair, when a segment is opened,
- * and when the progress of the commit journal is recorded. */
+ * and when the progress of the commit journal is recorded.
+ *
+ * A copy that is restored over the files it was taken from has their identity, and can be taken for a power loss.
+ * Nothing tells a segment that was copied early from one that has lost its end later, so aof-load-truncated decides.
+ * The boot ID is no evidence of a power loss: a clean reboot can follow a crash of the process. */
 #include "persist/aof/tail_table.h"
 
 #include "core/base/mem.h"

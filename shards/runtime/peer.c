@@ -1,4 +1,8 @@
-/* peer.c: one row for each kind of connection. Where Redis has the kind too, the same TLS directive applies. */
+/* peer.c: one row for each kind of connection. Where Redis has the kind too, the same TLS directive applies.
+ *
+ * All kinds use bind-source-addr. The settings are copied, so the bus thread needs no configuration, and a replica's
+ * shard streams reach the primary exactly as its link did. Timeouts stay with each protocol, because no two measure
+ * progress in the same way. */
 #include "shards/runtime/peer.h"
 
 #include "cluster/view/cluster_view.h"

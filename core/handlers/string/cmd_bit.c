@@ -1,7 +1,9 @@
 /* cmd_bit.c: SETBIT, GETBIT, BITCOUNT, BITPOS, BITRANGEINTARRAY and BITOP.
  *
  * Offsets are limited to proto-max-bulk-len bytes, so that a mistaken offset cannot allocate gigabytes. A SETBIT
- * that neither changes the bit nor extends the string is not propagated. */
+ * that neither changes the bit nor extends the string is not propagated.
+ *
+ * A BITOP into a new key pays for the page faults of its result. Mapping those pages in advance gains nothing. */
 #include "core/handlers/string/cmd_bit.h"
 
 #include "core/base/mem.h"

@@ -10,7 +10,10 @@
  *   I2  After STREAM-EOF the destination may claim the slots, whatever happens to the connections or to this node. So
  *       it is sent only when the pause is confirmed in the slot record. From then on, slot_pause.c ends the pause.
  *   I3  Each shard writes the `key_counts` of its own slots. Meanwhile the counting is pending on the snapshot channel,
- *       so nothing is sent there. */
+ *       so nothing is sent there.
+ *
+ * The snapshot takes turns with saves, AOF rewrites and full syncs. It starts a replication backlog, even on a node
+ * without replicas. */
 #include "cluster/migration/slot_export.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"

@@ -15,7 +15,9 @@
  *   I3  While is_presizing is set, all shards read `expected_keys`, and no command is consumed.
  *
  * A value may be larger than proto-max-bulk-len. Keys of its own that the destination has evicted to make room stay
- * lost if the task fails. */
+ * lost if the task fails.
+ *
+ * Unlike in Redis, a command that cannot be applied fails the task. */
 #include "cluster/migration/slot_import.h"
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"

@@ -11,7 +11,11 @@
  * - A script that may use undeclared keys waits only for its declared ones, and not for the shard lock.
  * - A push that wakes a blocked BLMOVE takes the shard lock if it must wait, so that the move follows it directly.
  * - The requests behind a read run one slice at a time, because a whole pipeline can arrive during the read.
- * - A single shard uses a global transaction where several would. */
+ * - A single shard uses a global transaction where several would.
+ *
+ * A request that still waits for a lock has fetched nothing, so its values may spill. A queue of writers can then want
+ * more than the RAM. Compressed values are not charged in advance for the keys that a script does not declare, nor for
+ * a primary's writes, which have no replies. */
 #include "shards/execute/txn/keys.h"
 
 #include "core/base/mem.h"

@@ -8,7 +8,9 @@
  * move, so they are spread only by their number.
  *
  * Commands for the clients of other shards count too, so connections leave the owner of a hot key. No connection moves
- * while global transactions overlap without a break. */
+ * while global transactions overlap without a break.
+ *
+ * Moving connections to the owners of their keys would work against this balancing. */
 #include "shards/frontend/clients/conn_balance.h"
 
 #include "core/base/min_max.h"

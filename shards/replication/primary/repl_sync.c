@@ -15,7 +15,10 @@
  * each could be in the middle of a block that the other holds up. Nor do replicas with and without shard streams.
  *
  * A stream for a tool has RDB version 14, which Basalt and Redis 8.8 load. While the data is too new for a replica, a
- * snapshot is tried for it at most every five seconds. */
+ * snapshot is tried for it at most every five seconds.
+ *
+ * Sending a file on the shard streams would gain little, because copying it costs little beside writing and loading
+ * it. */
 #include "shards/replication/primary/repl_sync.h"
 
 #include "cluster/replication/repl_types.h"

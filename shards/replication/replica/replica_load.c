@@ -25,7 +25,11 @@
  * fields.
  *
  * on-empty-db loads from the socket if the replica has no keys, and otherwise from a file. With swapdb, clients are
- * served the old data meanwhile only if the replication ID is unchanged, and otherwise get LOADING. */
+ * served the old data meanwhile only if the replication ID is unchanged, and otherwise get LOADING.
+ *
+ * Redis renames the file to dbfilename before it loads it. Here that comes last, so a file that cannot be loaded, or
+ * does not fit into memory, never replaces one that can. After an undecodable value or a duplicate key, Redis exits,
+ * whereas this replica keeps trying. */
 #include "shards/replication/replica/replica_load.h"
 
 #include "core/base/heap.h"

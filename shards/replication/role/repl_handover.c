@@ -29,6 +29,9 @@
  *   I2  The former primary does not connect to its successor. A full sync could replace the data that it must save.
  *   I3  Active expiry waits too. A node that had more of the stream than the successor would need a full sync.
  *
+ * The successor needs the primary's persistence because the whole group may be stopping. SHUTDOWN ABORT is refused
+ * because writes that resumed could be lost.
+ *
  * Without min-replicas-to-ack, a handover can lose writes that Redis would never have accepted: the successor may stop
  * a moment later, and return last. So a primary that keeps its data then hands over only when asked to, as in
  * Valkey.

@@ -12,7 +12,10 @@
  *
  * All other commands apply to the whole server, such as PUBLISH, searches, label queries, CONFIG SET and SHUTDOWN. So
  * do the figures of INFO on the process's memory, CPU time and replication. A flush that reports each key pauses its
- * shard meanwhile, and only FLUSHALL on the main port is sure to leave an empty RDB file. */
+ * shard meanwhile, and only FLUSHALL on the main port is sure to leave an empty RDB file.
+ *
+ * MOVED corrects a client's stale map of the slots. A command that spans slots is not refused, because the server can
+ * run it. */
 #include "shards/request/inflight/port_request.h"
 
 #include "shards/runtime/server.h"

@@ -39,6 +39,10 @@
  *   I9  The large charges of a primary's writes take no ticket. They share a second amount of the budget's size, so
  *       they wait only for each other.
  *
+ * The reply of an overdue charge takes memory on top of the budget. A transaction on several shards always counts as
+ * holding up others, so a command behind many whose clients do not read may wait COLD_COMPLETE_PAUSE_MS for each.
+ * Writes and lent keys never wait for their own client, because they have a place in the logs, or locks elsewhere.
+ *
  * A request that has begun does not wait. Its fetches stop at a ceiling, and it reads the rest when it gets there,
  * without a charge. It then parks more than the budget, so no other large request is admitted beside it. A stub on
  * flash does not tell the size of a compressed record, so a fetch that finds its values much larger asks again.

@@ -10,7 +10,10 @@
  * dictionary, which suits them best.
  *
  * Only a few kinds are sampled at a time, and a load may bring all values of another meanwhile. So while a kind has no
- * dictionary, its values are also probed and sampled when they are compressed, and in a review. */
+ * dictionary, its values are also probed and sampled when they are compressed, and in a review.
+ *
+ * A small kind may never fill its sample, which therefore makes way for a waiting kind after a while. A kind that has
+ * found no room for its dictionary is trained again as soon as there is some. */
 #include "shards/storage/compression/training.h"
 
 #include "core/base/time_units.h"

@@ -7,6 +7,8 @@
  *      ^                      |                       |
  *      +-- promote -- copy <--+-------- fetch --------+---- walk ----> pass
  *
+ * An LSM tree, with the keys on flash too, would multiply the writes by compaction.
+ *
  * Other code meets the tier only through key_view.h, read_ahead.h and value_pass.h, through keys.h and lend_key.h, and
  * through its rows in features.def and tier_counters.def. A visitor cannot use the owner's I/O ring, so a cold read
  * wakes a sleeping owner. While the device cannot be written, promotions could pull the whole file into RAM, so they

@@ -1,7 +1,9 @@
 /* tier_split.c: one table for the whole file, because a stub may move to any shard.
  *
  * The mutex guards only the table. A value cannot leave it during a lookup, because whoever knows its location holds a
- * pin or its stub (I1 of tier_split.h). */
+ * pin or its stub (I1 of tier_split.h).
+ *
+ * If a large value had contiguous space, a collection would have to move all of it at once. */
 #include "shards/storage/flash/tier_split.h"
 
 #include "core/base/mem.h"

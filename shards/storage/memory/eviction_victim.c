@@ -10,7 +10,9 @@
  * An offer covers all databases that share one limit. Ties slightly favour the keys of a busy shard.
  *
  * Key locks do not record a database, so the keys that a waiting request holds are looked up in every database when
- * they must be evicted. */
+ * they must be evicted.
+ *
+ * The total that a shard sees may be off by about 0.1 % of the limit, and an idle shard's offer can be one tick old. */
 #include "shards/storage/memory/eviction_victim.h"
 
 #include "core/base/min_max.h"

@@ -43,6 +43,10 @@
  * After SWAPDB between databases whose policies differ in kind, the keys are ranked arbitrarily until they are used
  * again. A limit takes a few KB on each shard, and more under allkeys-auto.
  *
+ * A write to a limited database does not wait for maxmemory. If the limits add up to all of it, the server thus exceeds
+ * it by its overhead, instead of refusing work that fits its limit. Since a move to flash never raises a database's
+ * usage, other databases cannot cause an eviction there by forcing one.
+ *
  * A limited database borrows no memory from another. Leaving the limit off one cache has most of the gain of such
  * borrowing.
  *

@@ -21,7 +21,10 @@
  * worth of acknowledged writes.
  *
  * Markers are written inside a script only once it is busy. Earlier, they could overtake queued requests whose pipeline
- * has continued on another shard. */
+ * has continued on another shard.
+ *
+ * The writes that a power cut loses during a long command can be as old as that command is long. A shard without writes
+ * gets each marker too, or recovery could not tell its segment from one that has lost its end. */
 #include "shards/storage/persistence/aof_epoch.h"
 
 #include "core/base/mem.h"

@@ -35,7 +35,9 @@
  *   I2  A generation is marked closed only when all its segments are durable. Once such a manifest may be on disk, the
  *       old segments are never appended to again.
  *   I3  A directory is locked while the server changes files in it. After a move, the old one is unlocked only when all
- *       shards have rotated. */
+ *       shards have rotated.
+ *
+ * Replies to writes wait from `snapshot` until `rotate`, because their frames are only buffered. */
 #include "shards/storage/persistence/aof_rewrite.h"
 
 #include "core/base/mem.h"
