@@ -3,6 +3,8 @@
 # Fills the new directory with the content of the tarball: the installed files and every library that the server loads,
 # except glibc's. It runs from any path, on any system whose glibc is at least that of this one.
 # The program is not static: a static glibc cannot rely on the host's NSS modules.
+# A bare Debian lacks most of the libraries, and its releases name some differently. The LGPL ones remain files that the
+# user can replace. glibc is left out, because the path of its loader cannot be relative.
 set -eu
 build=$1
 tree=$2

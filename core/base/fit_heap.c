@@ -14,7 +14,9 @@
  *   I3  A page's bit is set if it is an inner page and resident. used_pages counts the pages that are not inner.
  *
  * If defragmentation moved blocks only into tight or long gaps, it would close short gaps faster, but leave those of
- * middle length. */
+ * middle length.
+ *
+ * Freeing a block reads both its neighbours, which is one more reason to keep numerous small blocks in slabs. */
 #include "core/base/fit_heap.h"
 
 #include "core/base/mem.h"

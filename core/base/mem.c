@@ -28,7 +28,11 @@
  * take those that are reserved for other programs, and MADV_COLLAPSE takes milliseconds per page.
  *
  * MEMORY USAGE, FT.INFO and used_memory_dataset keep their own sums, so an error in those cannot break maxmemory. If
- * used_memory were the sum of what each structure reports, a forgotten allocation would be invisible. */
+ * used_memory were the sum of what each structure reports, a forgotten allocation would be invisible.
+ *
+ * Counting one empty shard lets maxmemory hold the same keys on any machine. mem_alloc rounds small blocks more
+ * coarsely than mem_alloc_tight, because they tend to grow. Huge pages trade tail latency for throughput, and less
+ * memory is returned after deletions. */
 #include "core/base/mem.h"
 
 #include "core/base/heap.h"

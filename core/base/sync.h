@@ -15,7 +15,10 @@
  *   spare flash regions        the pool needs a bound, and in libck's ring producers spin behind a preempted one
  *   loading.h's barriers       a waiting shard must run its event loop
  *
- * A further structure from libck needs its primitives added below, and its races in test/stress/sync_stress.c. */
+ * A further structure from libck needs its primitives added below, and its races in test/stress/sync_stress.c.
+ *
+ * libck chooses its fences when it is packaged. Debian's amd64 package declares total store order in a header with the
+ * same path as that of arm64, so compiling for aarch64 with that one is refused. */
 #pragma once
 
 /* At -O0 libck omits `inline`, and gcc would compile hundreds of its unused functions into every unit test. */

@@ -9,7 +9,9 @@
  *       frozen value would free nothing, and changing one would cause eviction.
  *
  * The lock is contended only if the value has moved to another shard, by RENAME or because its key was lent to a
- * cross-shard transaction. */
+ * cross-shard transaction.
+ *
+ * A persistent data structure would copy the path to each changed block instead, which does not suit linked leaves. */
 #include "core/ds/cow.h"
 
 #include "core/base/min_max.h"

@@ -1,4 +1,7 @@
-/* io_system.c: the kernel's clocks and file system. Simulators replace this whole file, so add nothing else to it. */
+/* io_system.c: the kernel's clocks and file system. Simulators replace this whole file, so add nothing else to it.
+ *
+ * A process needs only one clock, and the logger, the tools and the worker threads have no server from which to take
+ * one. */
 #include "core/io/io_system.h"
 
 #include <errno.h>

@@ -11,7 +11,9 @@
  *   I1  From the scan of a receive until its dispatch, stream->recv_to is where the data is, and the flags
  *       RECV_IN_ARENA and RECV_IN_BLOCK say whose memory that is. `undelivered` keeps a new plan from
  *       overwriting it.
- *   I2  arena_used is 0 if arena_users is. */
+ *   I2  arena_used is 0 if arena_users is.
+ *
+ * A multishot receive has no bound, so a connection that may have a backlog is read this way instead. */
 #include <liburing.h>
 
 #include "core/base/mem.h"

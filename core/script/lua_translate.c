@@ -18,7 +18,9 @@
  *
  * After an error the source yields only TOKEN_END, which ends every loop here.
  *
- * Each `%` costs a function call. */
+ * Each `%` costs a function call.
+ *
+ * Syntax that only 5.4 has is an error, so a script that runs here also compiles in Redis. */
 #include "core/script/lua_translate.h"
 
 #include "core/base/dynarray.h"

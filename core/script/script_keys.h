@@ -2,7 +2,10 @@
  *
  * A script that may use an undeclared key of another shard needs an undo log and delays later commands until it ends.
  * So does one that may change the settings of cjson, or whose TIME must not exceed that of a later script. Scripts
- * with a proof skip both, so a proof must never be wrong. Thread: any. */
+ * with a proof skip both, so a proof must never be wrong. Thread: any.
+ *
+ * A script with a proof cannot be retried, so a wrong verdict would change its result. Without proofs, a short script
+ * would take more instructions, and could wait for all locked keys of its shard instead of its own. */
 #pragma once
 
 #include "core/base/bytes.h"

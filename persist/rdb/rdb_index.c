@@ -1,7 +1,10 @@
 /* rdb_index.c: writes, finds and parses the index of an RDB file.
  *
  * The index is text, because tools print AUX values or expect them to be UTF-8. basalt-index-at is searched for instead
- * of having a fixed place, because a replica appends fields of its own to the file that it has received. */
+ * of having a fixed place, because a replica appends fields of its own to the file that it has received.
+ *
+ * Records have no length prefix, so without an index a reader must parse one to find the next. A marker before each
+ * block would make other servers parse thousands of AUX fields. */
 #include "persist/rdb/rdb_index.h"
 
 #include "core/base/min_max.h"

@@ -5,7 +5,10 @@
  * (socket output, fsync) sets wants_owner, and the visitor wakes that thread once, after releasing the baton.
  *
  * A target whose inbox keeps refilling is woken after a few passes or one slice (turn.h), so that the visitor's own
- * clients are served. */
+ * clients are served.
+ *
+ * Two other ways to save wake-ups have narrower uses. Keeping all connections on a few shards gains nothing on a
+ * saturated server, and SCHED_BATCH helps only where threads share a core. */
 #include "shards/runtime/visit.h"
 
 #include "core/base/heap.h"

@@ -11,7 +11,7 @@ full server  The commands that a full server allows may not take it much further
 The server's limits are low, which makes faults cheap to find. So a command passes if it polls after
 `busy-reply-threshold`, if `command-work-limit` refuses it, or if its reply ends at the output limit, whatever it would
 cost with the defaults. Code in shared libraries is not counted, apart from copying and filling memory. The search does
-not multiply keys, indexes or connections.
+not multiply keys, indexes or connections. Only the long tier checks the bound on work.
 """
 
 import collections

@@ -2,7 +2,8 @@
 
     python3 test/generators/work_counter.py [SOURCE_DIRECTORY [BUILD_DIRECTORY]] [-DCMAKE_OPTION...]
 
-The sources need no support for this, so they may be those of an older commit.
+The sources need no support for this, so they may be those of an older commit. The server's own budgets would not do as
+a measure, because they do not see a loop that forgets to charge them.
 """
 
 import mmap

@@ -38,6 +38,7 @@ COPY cmake/package/image/docker-entrypoint.sh /usr/local/bin/
 
 # Other containers can connect without a password, unless the configuration turns protected-mode on.
 # A build option instead would give the image another program than the tested packages.
+# An option that the entrypoint adds would be missing under `sh -c` or a Kubernetes `command`.
 ENV BASALT_PROTECTED_MODE=no
 WORKDIR /data
 VOLUME /data

@@ -19,7 +19,9 @@
  *   I4  Hidden samples never become visible again, because which of them are still stored depends on the layout. They
  *       are removed before any change that can lower ts_series_kept_from: a new retention, or the deletion of the
  *       newest sample.
- *   I5  No chunk has a size above TS_CHUNK_GROWN_MAX. */
+ *   I5  No chunk has a size above TS_CHUNK_GROWN_MAX.
+ *
+ * What a client sees never depends on the layout of a series in memory, because an effect cannot express that. */
 #include "core/types/timeseries/ts_series.h"
 
 #include "core/base/min_max.h"

@@ -1,6 +1,9 @@
 /* sentinel_host.h: runs the state machine of cluster/sentinel in a server with one shard and no data.
  *
- * These functions are only for Sentinel mode. Except for the first two, they run on that shard's thread. */
+ * These functions are only for Sentinel mode. Except for the first two, they run on that shard's thread.
+ *
+ * A vote must be durable, so there is no failover while most sentinels have read-only or hung disks. Redis's sentinels
+ * do fail over with read-only disks. */
 #pragma once
 
 #include "core/exec/exec.h"

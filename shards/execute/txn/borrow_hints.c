@@ -12,7 +12,10 @@
  * often run twice, unless those keys are predicted.
  *
  * Sending every call to the shard of its keys helps only if they have one owner, so that is done only while the hint
- * says so. */
+ * says so.
+ *
+ * Words in KEYS that a script never uses as keys are not borrowed. A script that calls TIME before it has a contended
+ * key often runs twice, because another call has been told a later time meanwhile. */
 #include "shards/execute/txn/borrow_hints.h"
 
 #include "core/base/keyhash.h"

@@ -42,7 +42,11 @@
  *
  * The records that are held behind a snapshot count against the replica's output limit, and its blocks do not.
  * Heartbeats keep a firewall from forgetting an idle stream, so shard 0 sends them on those that still wait for
- * their full sync. */
+ * their full sync.
+ *
+ * The streams start at a marker, so the shard counts of successive primaries do not matter. With an offset for each
+ * stream, a partial resync would need equal counts. Nor can the streams carry the AOF's effects, which replace a small
+ * cross-shard command by its result. */
 #include "shards/replication/primary/repl_sender.h"
 
 #include "cluster/replication/repl_handshake.h"

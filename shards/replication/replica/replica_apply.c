@@ -1,7 +1,10 @@
 /* replica_apply.c: runs the primary's commands as the pipeline of one client on shard 0.
  *
  * The router spreads them over the shards, and gives them the order and atomicity of any pipeline. The client has its
- * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
+ * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it.
+ *
+ * With the ordinary router, the AOF, notifications, tracking and blocked readers need no second path. But shard 0
+ * parses all of a standard stream, as the primary's shard 0 merges all of it, and that caps the rate of writes. */
 #include "shards/replication/replica/replica_apply.h"
 
 #include "cluster/replication/repl_types.h"

@@ -1,6 +1,8 @@
 /* cmd_replicaof.c: REPLICAOF, SLAVEOF and FAILOVER, on shard 0.
  *
- * Inside MULTI, REPLICAOF replies before the role has changed, so a HELLO after EXEC may still show the old role. */
+ * Inside MULTI, REPLICAOF replies before the role has changed, so a HELLO after EXEC may still show the old role.
+ *
+ * A change of role is asynchronous, because sentinels send REPLICAOF inside EXEC, where it cannot wait. */
 #include "cluster/acceptor/acceptor_record.h"
 #include "core/config/sections/cluster.h"
 #include "core/handlers/cmd.h"

@@ -4,7 +4,9 @@
  * lasts for GATE_STALL_MS without progress is *stalled*: the log and health name it until it moves on or ends.
  * CLIENT PAUSE is no cause, because it waits for nothing but the time that the operator has chosen.
  *
- * Unless stated otherwise, the functions run on any thread and never wait. */
+ * Unless stated otherwise, the functions run on any thread and never wait.
+ *
+ * A stall leaves PING alone, because Redis also answers PING while it pauses writes. */
 #pragma once
 
 struct server;

@@ -4,7 +4,10 @@
  * that the other parts run after.
  *
  * With many shards, nearly every key of a command has its own owner. So a fan-out allocates once and not for each
- * owner, and a split command is read once: each key goes straight into its owner's batch. */
+ * owner, and a split command is read once: each key goes straight into its owner's batch.
+ *
+ * Every fan-out copies up to slowlog-entry-max-argc truncated arguments, because it is known to be slow only after they
+ * have left. */
 #include "shards/request/inflight/fanout.h"
 
 #include "core/base/mem.h"

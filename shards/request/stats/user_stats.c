@@ -17,7 +17,10 @@
  *       none remains once all shards have it.
  *   I3  Each increase of a counter goes into exactly one series: the user's own, or `others`.
  *
- * A nested command adds no time of its own, but an attempt that is rolled back does. */
+ * A nested command adds no time of its own, but an attempt that is rolled back does.
+ *
+ * If the users without a series were summed anew for each scrape, `others` would fall whenever a user leaves it. Hence
+ * I3. */
 #include "shards/request/stats/user_stats.h"
 
 #include "core/base/mem.h"

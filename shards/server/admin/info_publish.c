@@ -9,7 +9,11 @@
  *   I1  info_shared.sum combines the `published` figures and databases of all shards.
  *   I2  With the role BATON_PUBLISHER, the shard was settled (inspect.h) when it was published, and has not run since.
  *   I3  What is published outlives the shards' heaps and must not cause eviction, so it is allocated without a heap.
- *   I4  A holder of the mutex only adds and copies. It calls no feature, and takes no other lock. */
+ *   I4  A holder of the mutex only adds and copies. It calls no feature, and takes no other lock.
+ *
+ * Publishing before each reply would cost every command. If readers took the figures in place, each would add up every
+ * database of every shard, and see counts that a rollback takes back. Several sections of INFO still read a few
+ * counters of each database in use. */
 #include "shards/server/admin/info_publish.h"
 
 #include "core/base/heap.h"

@@ -13,7 +13,9 @@
  * this shard to send a push (receipt.h).
  *
  * If the script runs during a visit (baton.h), the visitor serves its own clients. The visited shard's thread serves
- * its clients too: when it has work, the script pauses and lets it run one restricted iteration. */
+ * its clients too: when it has work, the script pauses and lets it run one restricted iteration.
+ *
+ * The outer command may itself run inside an I/O callback, so the dispatch of I/O must be reentrant. */
 #pragma once
 
 #include "core/base/link.h"

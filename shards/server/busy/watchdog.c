@@ -13,7 +13,9 @@
  *   I2  A SHUTDOWN NOSAVE is forgotten once every shard has run after it. The request may have been refused, and must
  *       not end the server when a shard gets stuck later.
  *   I3  A stall ends the process only if it was measured after the server began to stop. An earlier one may have been
- *       that of the final snapshot, which has completed since. */
+ *       that of the final snapshot, which has completed since.
+ *
+ * The main thread cannot read the connections that a stuck shard already has. */
 #include "shards/server/busy/watchdog.h"
 
 #include "core/base/min_max.h"

@@ -2,7 +2,10 @@
  *
  * A walk keeps only a database and a position, so anything may happen between its steps. As with SCAN, it meets a key
  * exactly once if that stays in its database throughout. It changes no key, and reads nothing from flash. The caller
- * holds the shard's baton. */
+ * holds the shard's baton.
+ *
+ * Under allkeys-auto, idle times come from the marks of the logical clock (eviction_model.h), which a report does not
+ * advance. */
 #pragma once
 
 #include "core/exec/exec_query.h"

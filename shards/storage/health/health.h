@@ -21,7 +21,10 @@
  *   I1  The atomic fields of struct health_shared publish no other data. They are written only when a reason or a delay
  *       begins or ends, or the configuration changes, so any thread may read them often.
  *   I2  script_count is the number of shards with a nonzero script_since_ms, and indexing_count the number of shards
- *       with is_indexing. Each count lets a reader skip the array. */
+ *       with is_indexing. Each count lets a reader skip the array.
+ *
+ * While a script delays the writes of a primary with replicas, new scripts wait too, so that the writes get their
+ * turn. */
 #pragma once
 
 #include "core/base/shard_set.h"

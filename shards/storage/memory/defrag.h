@@ -1,7 +1,9 @@
 /* defrag.h: active defragmentation.
  *
  * The fragmentation of the whole process decides when it runs. Each shard then makes passes over its own keys, in time
- * slices on its own thread. */
+ * slices on its own thread.
+ *
+ * activedefrag is off by default, because below maxmemory the work is not needed. */
 #pragma once
 
 #include "core/base/heap.h"

@@ -3,7 +3,9 @@
  * A check runs as background I/O, so a hung disk blocks no shard. It makes the process enter the directory that `dir`
  * names now, and has an orphaned AOF written again (aof_rewrite_note_orphaned).
  *
- * Owner: shard 0. */
+ * Owner: shard 0.
+ *
+ * It does not use inotify, whose instances are limited per user. */
 #pragma once
 
 #include "core/base/err.h"

@@ -5,7 +5,10 @@
  *   I1  A block's bytes are constant from its submission until it is back on its shard. For the writer it is a write in
  *       flight, so the snapshot cannot end before all blocks are back.
  *   I2  The block at `position` always arrives: a writer fills a range that it has reserved even if its later blocks
- *       are waiting (snapshot_writer_must_continue). */
+ *       are waiting (snapshot_writer_must_continue).
+ *
+ * Beyond its memory budget, such a snapshot fails instead of making writes wait, because a stuck reader must not stop
+ * the primary. */
 #include "shards/storage/persistence/snapshot_pipe.h"
 
 #include "core/base/mem.h"

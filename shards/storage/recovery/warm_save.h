@@ -1,4 +1,7 @@
-/* warm_save.h: saves the keys file for a warm restart (warm.h). The functions block, and require server->warm. */
+/* warm_save.h: saves the keys file for a warm restart (warm.h). The functions block, and require server->warm.
+ *
+ * A flash tier can make a server guard its data (warm.h), because snapshots of that size are often impractical.
+ * The fingerprints of evicted keys are not worth saving: new evictions soon replace them. */
 #pragma once
 
 #include "core/base/bytes.h"
