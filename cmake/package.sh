@@ -5,6 +5,9 @@
 # DEBFULLNAME and DEBEMAIL name the maintainer; the default is git's user. BASALT_HOMEPAGE names the home page. A
 # package runs on the Debian release that has built it, and the tarball also on later ones. Their file `copyright` has
 # the notices of all code that they contain, so list any further compiled-in code in BASALT_BUILT_IN (cmake/libs.cmake).
+#
+# If git has no user either, the maintainer is your login and host name. Without BASALT_HOMEPAGE, the packages name no
+# home page. The files that are built use no library of the build tools.
 set -eu
 cd "$(dirname "$0")/.."
 

@@ -1,4 +1,7 @@
-/* node_state.c: the slots of the state file, and the judgement of a start. */
+/* node_state.c: the slots of the state file, and the judgement of a start.
+ *
+ * The text of the record is also what a replica sends in its handshake, and what the stream has in `REPLCONF capa
+ * group=RECORD`. */
 #include "cluster/acceptor/node_state.h"
 
 #include "core/base/digest/crc64.h"

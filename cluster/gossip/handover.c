@@ -9,7 +9,10 @@
  * The successor is a healthy Basalt replica without cluster-replica-no-failover, which has persistence or a flash
  * tier if the primary has either. A majority of the primaries must be reachable. A successor or majority that hangs
  * delays the exit by cluster-manual-failover-timeout. With SHUTDOWN FAILOVER, a primary that could not hand over
- * announces its own failure as it exits, so that a replica is elected without the node timeout. */
+ * announces its own failure as it exits, so that a replica is elected without the node timeout.
+ *
+ * A handover is the failover that a primary asks for before it stops. The last step of a slot migration is a *handoff*,
+ * as in Redis. */
 #include "cluster/gossip/handover.h"
 
 #include "cluster/gossip/fencing.h"

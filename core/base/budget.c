@@ -4,7 +4,9 @@
  *   I2  A budget that has ended has no callback, and `left` never rises again.
  *
  * Only a budget's owner reads a clock. So the loops of core need none, unit tests count work instead of timing it,
- * and the simulator can end a slice anywhere. */
+ * and the simulator can end a slice anywhere.
+ *
+ * Work is an estimate that does not depend on the machine. */
 #include "core/base/budget.h"
 
 bool budget__renew(struct budget *budget) {

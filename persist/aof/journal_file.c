@@ -10,7 +10,10 @@
  * Nothing in the segments shows that frames are missing from them, so the journal must prove that it is the right one:
  * by the ID and the size in the manifest, and by having the block that the tail table records.
  *   I1  Whichever manifest a crash leaves, a journal that it lists passes these checks. So the file is begun before it
- *       is listed, and is ended by changing a single byte, which cannot be torn. */
+ *       is listed, and is ended by changing a single byte, which cannot be torn.
+ *
+ * If a patch cannot be used, and one of its frames of appendfsync always has a `known` beyond the segment's end,
+ * durable writes are missing. */
 #include "persist/aof/journal_file.h"
 
 #include "core/base/mem.h"

@@ -12,7 +12,10 @@ and BASALT_ROOTS the directory in which the portability stages keep their Debian
 
 In CI, a failed check of UBSan appears as an ASan report of the signal ILL (TRAP on Arm), with its file and line;
 `cmake/test.sh long asan` shows the check and its values. UBSan's checks of pointers run only there, because they
-compile slowly. The sanitizer and fuzz builds start early, at idle priority.
+compile slowly. The sanitizer and fuzz builds start early, at idle priority. No tier uses the preset ubsan, which is
+clang's; asan includes gcc's. Warnings are errors here in the release build too.
+
+Docker permits the tests' io_uring only with --privileged or another seccomp profile.
 """
 
 import argparse

@@ -14,6 +14,9 @@ The targets, each also a stage of the long tier:
     NAME-guides                  a user with sudo runs the commands of the guides, also after mistakes
     NAME-tarball                 the tarball, built on Debian 12, runs in a bare root
     NAME-test                    cmake/test.sh passes
+
+Each target first checks that cmake/run.sh stops with a clear error in the bare root. The tools that the root then gets are kept
+in build/roots. aarch64 is built on Debian testing, which has GCC 16's cross compiler, and runs on epoll.
 """
 
 import argparse

@@ -1,5 +1,10 @@
 /* search_persist.c: saves and loads the definitions. An index can be defined again, so a damaged record is reported
- * but never stops the keys from being loaded. */
+ * but never stops the keys from being loaded.
+ *
+ * The AUX field basalt-search holds the bytes of the module record without its opcode, and is empty if no definition is
+ * left. The revision's field is in decimal, and a file without one has the revision 0. In Basalt's own AOF, a replayed
+ * FLUSHALL or FLUSHDB leaves the definitions alone, because their drops are logged before it. A flush that keeps the
+ * indexes for other primaries is followed by their definitions, the revision, and then its note. */
 #include "core/search/catalog/search_persist.h"
 
 #include "core/base/pack.h"

@@ -108,7 +108,7 @@ struct aof_rewrite_run {
     bool is_aof_enabled;                /* false with appendonly no: the new segments stay empty */
     bool is_orphaned;                   /* this rewrite replaces an orphaned AOF */
     bool has_set_aside;                 /* files that were in the way are now in `aside` */
-    char aside[32];                     /* a subdirectory, replaced-TIME */
+    char aside[32];                     /* a subdirectory, replaced-TIME, with TIME in Unix milliseconds */
     struct aof_rewrite_rivalry rivalry; /* a copy, written back to the server at the end */
     unsigned fences;                    /* completed fences */
     unsigned waiting;                   /* shards that have not responded */

@@ -1,7 +1,7 @@
 /* snapshot_path.c: names the temporary file of a snapshot, and protects a snapshot that another server wrote.
  *
  * The temporary name has a random ID instead of the process ID, because containers that share a directory can have the
- * same process ID. */
+ * same process ID. That ID is the start of the run ID. */
 #include "shards/storage/persistence/snapshot_path.h"
 
 #include "core/config/config.h"

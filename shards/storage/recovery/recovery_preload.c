@@ -51,6 +51,7 @@ static void preload_own_manifest(const struct config *config, char path_out[MANI
              config_aof(config)->appendfilename);
 }
 
+/* The record holds exactly the directive's value, without a newline. */
 static void preload_record_path(const struct config *config, char path_out[MANIFEST_PATH_MAX]) {
     snprintf(path_out, MANIFEST_PATH_MAX, "%s.preloaded", config_snapshots(config)->dbfilename);
 }
