@@ -28,9 +28,7 @@
  * names that are in the stream. An exchange matters only if one of the two commands can be in the stream: a write,
  * or one such as PING, SELECT or PUBLISH.
  *
- * The refusal of a replica ends by itself, because one write must not end replication for good.
- *
- * Only the stream of a stock primary is read as this node's own rename-command lines say. */
+ * The refusal of a replica ends by itself, because one write must not end replication for good. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"
