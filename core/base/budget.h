@@ -13,7 +13,7 @@
  * Spending only subtracts from a small *allowance*. When the allowance is used up, a callback of the budget's owner
  * decides whether to grant another. With an allowance of 25,000 and an ITEM_WORK of 50, the callback runs once per 500
  * items. It may read a clock, so an estimate only has to be right within a factor of a few. A budget without a callback
- * is a fixed amount of work.
+ * is a fixed amount of work. The estimates are constants, named *_WORK, and so do not depend on the machine.
  *
  * Each function's contract says what stopping means. A step pauses and is called again with a new budget, and work that
  * cannot pause gives up. A step makes progress with any budget that has not ended, however small.

@@ -39,7 +39,13 @@
  * - Emit nothing if nothing has changed.
  *
  * One refused value stops a start. So store a value in a form that its effect can express, and take each limit of a
- * loader and its writers from one constant. Where they must differ, clients get the lower limit. */
+ * loader and its writers from one constant. Where they must differ, clients get the lower limit.
+ *
+ * Handlers know nothing of sockets, threads or shards. Commands that need connections, files or other threads, such
+ * as CLIENT, CONFIG, INFO and SAVE, are in net and shards. The directories of the data types do not include each
+ * other, and share only fields/. generic/ may use them, and server/ may use generic/.
+ *
+ * A handler is tested by a table of steps in test/unit/core/handlers (cmd_harness.h). */
 #pragma once
 
 #include "core/exec/key_view.h"

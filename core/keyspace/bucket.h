@@ -15,7 +15,9 @@
  * overflow; 15 means that the subtable's stash must be searched too.
  *
  * Unaligned, overlapping loads are deliberate: a word is read as the top of the 8 bytes that end with it, so no load
- * leaves the bucket. */
+ * leaves the bucket.
+ *
+ * With the directory, the table of a keyspace with millions of keys takes about 9 bytes per key. */
 #pragma once
 
 #include "core/value/entry.h"

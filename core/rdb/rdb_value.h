@@ -14,7 +14,9 @@
  *   I2  A saver owns nothing, so it can be abandoned at any time.
  *   I3  Loading accepts untrusted bytes, and yields either a valid entry or an error and no entry.
  *
- * Thread: the value's owner. */
+ * Thread: the value's owner.
+ *
+ * core/rdb opens no files, uses no clock or keyspace, and trusts none of its input. */
 #pragma once
 
 #include "core/rdb/rdb_reader.h"

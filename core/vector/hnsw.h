@@ -2,7 +2,7 @@
  *
  * A node has a vector, an *item* that belongs to the graph's owner, and a list of edges on each level from 0 up to its
  * own. Edges are reciprocal: each is stored at both of its ends. Nodes are numbered from 0 without gaps, so removing
- * one renumbers another.
+ * one renumbers another. In a vector set, the edges of a node are what VLINKS reports.
  *
  * This header stores the graph. hnsw_search.h searches it, and hnsw_update.h chooses its edges. All changes are
  * reported to the copy-on-write slot `cow` (core/ds/cow.h), so the struct must be embedded in the main block of its

@@ -1,7 +1,10 @@
 /* vector_space.h: how vectors are stored, and the distance between two of them.
  *
  * A vector is stored with length 1, beside its original length. All results are the same on every CPU, and stored
- * vectors are those of Redis 8.8, bit for bit. Functions are pure. Thread: any. */
+ * vectors are those of Redis 8.8, bit for bit. Functions are pure. Thread: any.
+ *
+ * The graph (hnsw.h) needs only `distance` and `data_bytes` of a space, and accepts any floats as distances. So its
+ * owner may supply another metric. */
 #pragma once
 
 #include "core/base/bytes.h"

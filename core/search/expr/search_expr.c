@@ -20,7 +20,7 @@
  *   I3  One evaluation processes at most SEARCH_EXPR_BYTES_MAX bytes, or else fails.
  *
  * To add a function, add a row to the table in search_expr_functions.c. The filters of vector sets are another
- * language. */
+ * language, with other operators and conversions, and without functions or errors of evaluation. */
 #include "core/base/min_max.h"
 #include "core/search/expr/search_expr_internal.h"
 

@@ -28,7 +28,11 @@
  *
  * Throughout core/search, a function that fails appends the text of an error reply, without the `-`, to its argument
  * `why`, and changes nothing else. Long work runs in steps, each of which charges a budget and always makes
- * progress. */
+ * progress.
+ *
+ * Each directory of core/search uses only those before it in this list: text, expr, schema, query, index, results,
+ * catalog. From outside, index/ is used through search_index.h (with search_document.h) and search_match.h, query/
+ * through search_query.h and search_explain.h, and results/ through search_part.h and search_rows.h. */
 #include "core/base/min_max.h"
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_memory.h"

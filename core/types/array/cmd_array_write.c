@@ -1,6 +1,8 @@
 /* cmd_array_write.c: the commands that set and delete elements by index.
  *
- * An array's key is deleted with its last element. */
+ * An array's key is deleted with its last element.
+ *
+ * All writes to an array, also those of cmd_array_ring.c, are deterministic, and so are propagated verbatim. */
 #include "core/base/min_max.h"
 #include "core/types/array/cmd_array.h"
 

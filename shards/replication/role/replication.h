@@ -5,7 +5,10 @@
  *   every shard   effects -> repl_log --(repl_sender.c)--> one connection per replica with shard streams
  *   every shard   replica connections (repl_link.c) <-- output, --> acknowledgements
  *   every shard   clients in WAIT (repl_wait.c) <-- acknowledged offsets
- *   shard 0       the link to the primary (replica_link.c) --> every shard: commands and rounds to apply */
+ *   shard 0       the link to the primary (replica_link.c) --> every shard: commands and rounds to apply
+ *
+ * What concerns only the primary's side, the acceptor, a handover or the sentinels is not here: the layers above
+ * take it from that module's header. */
 #pragma once
 
 #include "core/base/buf.h"
