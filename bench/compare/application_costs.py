@@ -8,7 +8,11 @@ Each application gets new servers, and runs once for each of them. After a warm-
 The servers are confined to the first CPU, whatever their shard count, and the applications to the others.
 CPU time includes the server's periodic work during the turn. The slow log is off, because its entries would count as messages.
 
-Each figure is the median of the rounds. A ratio divides by the first server's CPU time in the same round."""
+Each figure is the median of the rounds. A ratio divides by the first server's CPU time in the same round.
+
+The applications have few connections, so the load is light. The CPU time includes switches between the shards'
+threads, which cores of their own would not have. Stopped shards counts each stop once for each of its shards, and a
+rollback is a run of a script that had to be repeated."""
 
 import contextlib
 import os

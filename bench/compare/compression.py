@@ -6,7 +6,9 @@
 
 Keys have 16 bytes and a TTL, and their names do not tell the data sets apart. A set is repeated until it has 100 MB. Each value is
 compressed alone, so that gains nothing, except for the few values that a dictionary was trained on.
-The client has the last CPU, and the server the others. Each part is saved on its own."""
+The client has the last CPU, and the server the others. Each part is saved on its own.
+
+The CPU ratios for random values vary by more than a tenth between runs."""
 
 import contextlib
 import copy

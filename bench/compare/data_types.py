@@ -17,7 +17,12 @@ A file in families/ defines:
     FIGURES    optional: maps a workload's title to a dict of f(client, count), which returns a figure
 
 Commands are a template of basalt-load, which 50 connections send in pipelines of 16, or a function f(rng, count) that
-yields tuples of arguments for one connection. To fill, they may also be a list of these."""
+yields tuples of arguments for one connection. To fill, they may also be a list of these.
+
+A template has no spaces in its arguments. Its __key__ is one of `count` numbers from 1000000 on, and its __data__
+has 32 bytes. To fill, it runs once for each number. A function gives every server the same commands, and other ones
+in each round. It must end when it fills, and is cut after --requests commands when it is measured. The published
+figures are against modules built with other compilers and Rust libraries than those of Redis's own packages."""
 
 import contextlib
 import importlib

@@ -4,7 +4,10 @@
     bench/compare/large_machine.py --server 'Redis 8.8=PATH' --server basalt --write
 
 The first server must be Redis. A server has CPU 0, and its replica and the client have CPU 1. The settings are the defaults, unless a row names others.
-CPU times are the medians of interleaved rounds. Resident memory is the peak of the server's own process, so it leaves out Redis's forked child."""
+CPU times are the medians of interleaved rounds. Resident memory is the peak of the server's own process, so it leaves out Redis's forked child.
+
+A peak is that of an allkeys-lru cache that 64 connections overfill. A tuned row adds `activedefrag yes` and
+`maxmemory-clients 5%` on every server. A lone replicated write wakes up to three threads, where Redis has one."""
 
 import contextlib
 import math

@@ -9,7 +9,9 @@ Every figure is a cost, and the gain is the cost without the mechanism divided b
 With --only and --write, the other rows stay as they were saved, and the data names their run.
 
 The script for key-placement-prefixes has predictable names. One whose names come from data, as BullMQ's do, gains
-more."""
+more.
+
+buffer_rewind is measured by memory, because it saves hardly any CPU time."""
 
 import contextlib
 import functools

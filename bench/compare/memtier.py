@@ -9,7 +9,10 @@ also shows the share of it that was spent in the kernel. Memory is the growth of
 The ratios divide each Basalt by the best of the other servers.
 
 memcached is Debian's, with one worker thread and its text protocol. Its pipelined GETs cost much more than its SETs,
-mostly in the kernel."""
+mostly in the kernel.
+
+Every key is written before the measurement. The figures for many shards include switches between their threads, and
+leave out the traffic between the caches of real cores."""
 
 import contextlib
 import pathlib

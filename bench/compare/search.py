@@ -12,7 +12,10 @@ For KNN, the first server gets the smallest EF_RUNTIME that has a recall of 0.95
 The part `groups` aggregates all documents. The part `cluster` needs only Basalt: it compares the CPU time of three primaries
 together with that of a standalone server. All four share one core. In both parts the whole replies must be equal.
 
-Each other primary costs one call, or two if the query has scores, so short queries lose the most in a cluster."""
+Each other primary costs one call, or two if the query has scores, so short queries lose the most in a cluster.
+
+RediSearch has its default settings. For the published figures it was built without link-time optimization between
+its C and Rust code, so Redis's own build may be faster."""
 
 import contextlib
 import itertools

@@ -7,7 +7,9 @@ Under Sentinel, the primary is also stopped with SIGTERM; those stops are report
 Groups are mostly idle, so all run at the same time.
 
 A downtime ends when a client has an acknowledged write from the successor. It consists mostly of timeouts and fsyncs,
-but grows if the CPUs are saturated."""
+but grows if the CPUs are saturated.
+
+All links are up during those stops. No slots move, and nobody changes roles by hand."""
 
 import itertools
 import pathlib

@@ -8,7 +8,9 @@ and keeps one call in flight on each of 8 connections. CPU times are the medians
 
 Names that follow from the arguments are predicted, so only the script with a counter keeps borrowing. A borrower runs
 only on its connection's thread. So where all calls share a key, each hand-over costs a switch between threads on the
-one core."""
+one core.
+
+A borrower goes to a key's shard three times: for the key, for its place in the serial order, and to return the key."""
 
 import contextlib
 import os

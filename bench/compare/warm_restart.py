@@ -2,7 +2,9 @@
 """Measures a planned restart that keeps the keys: Basalt with `warm-restart yes`, and other servers with SHUTDOWN SAVE.
 
 A stop lasts from SHUTDOWN until the process has exited, and a start until the data is loaded. The start follows at once, so it
-finds in the page cache whatever the server has left there. Values are random bytes. Each figure is the median of the rounds."""
+finds in the page cache whatever the server has left there. Values are random bytes. Each figure is the median of the rounds.
+
+Every server makes its file durable before it exits. The peers have their default settings for snapshots."""
 
 import contextlib
 import os

@@ -1,7 +1,10 @@
 /* costs.h: what each step costs on a modelled core, in picoseconds.
  *
  * The kernel's prices were measured on a virtual machine with two cores, with basalt-ceiling and small programs.
- * COST_ACCESS is fitted to one pipelined shard. `model.py calibrate` compares the model with one and two real cores. */
+ * COST_ACCESS is fitted to one pipelined shard. `model.py calibrate` compares the model with one and two real cores.
+ *
+ * On that machine, the modelled CPU time per SET is 0.8 to 1.1 times the timed one, on one and two shards. Some
+ * machines of docs/PERF.md take about twice as long. */
 #pragma once
 
 #include <stdint.h>

@@ -17,7 +17,10 @@
  * Assembly is invisible.
  *
  * Any number of prefetched or written cache lines can be in transit at once, which a real core does not allow. So
- * the model may overstate the gain of overlapping them, as lanes do. */
+ * the model may overstate the gain of overlapping them, as lanes do.
+ *
+ * --full-cache sets maxmemory to what half of the keys need. That is little, so shards publish their memory use more
+ * often than in a cache of gigabytes. */
 #include "bench/model/cache.h"
 #include "bench/model/clients.h"
 #include "bench/model/costs.h"

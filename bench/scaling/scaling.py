@@ -6,7 +6,11 @@
 
 Basalt gets one shard per core, Redis and Valkey as many io-threads. The curve ends at half of the cores, because
 memtier_benchmark runs on the others. Servers are measured in interleaved rounds, and results are medians. A result is
-marked with * if memtier_benchmark was the likely limit: its CPUs were 90 % busy, or it had to share them."""
+marked with * if memtier_benchmark was the likely limit: its CPUs were 90 % busy, or it had to share them.
+
+memtier_benchmark must be on PATH. Without --server, the peers are those in build/peers, or else on PATH. A run on
+128 cores takes about 20 minutes, and prints one table for each workload, with throughput, CPU per operation and p99
+latency. --write also saves a chart."""
 
 import contextlib
 import json

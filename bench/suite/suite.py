@@ -16,7 +16,10 @@ out, because repeating only high ratios would lower them. A workload has no rati
 the numbers of keys or the hit rates differ, or if it needs another topology, another tool or a downloaded data set.
 
 Most JSON workloads fail on Basalt too, because they first read a key that the scaled data lacks. Most workloads have no
-pipeline, or a short one, so they spend most of their time in the kernel."""
+pipeline, or a short one, so they spend most of their time in the kernel.
+
+Connections that discard their input stand in for the suite's subscriber and tracking tools. The report names each
+workload in which the last server had an error and a peer did not, in any round."""
 
 import contextlib
 import hashlib

@@ -2,7 +2,10 @@
  *
  * Each bug leaves one rule out, and a checker must then report an anomaly (test/history, test/crash, test/sim). A
  * simulator has bug n when it runs with --inject n. The server of the preset `injected` has it when its environment has
- * BASALT_INJECTED_BUG=n. In a release build, the compiler removes all of this. */
+ * BASALT_INJECTED_BUG=n. In a release build, the compiler removes all of this.
+ *
+ * cmake/tests.cmake names the seed at which the search for each bug begins. If that takes many seeds, give it one
+ * that finds the bug. A new row in an existing workload changes what those seeds do. */
 #pragma once
 
 enum injected {

@@ -1,4 +1,6 @@
-"""Checks or records the names of the peers' commands and directives, which docs/tools/gen_peer_docs.py reads."""
+"""Checks or records the names of the peers' commands and directives, which docs/tools/gen_peer_docs.py reads.
+
+After the names have changed, run that script too."""
 
 import pytest
 

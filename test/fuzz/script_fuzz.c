@@ -1,7 +1,10 @@
 /* Fuzz target: an untrusted script or function library in the server's sandbox, with a real engine behind
  * redis.call. Each run must produce one reply and leave the shared Lua state unchanged.
  *
- * Most byte mutations cause syntax errors, so half of the mutations operate on Lua tokens. */
+ * Most byte mutations cause syntax errors, so half of the mutations operate on Lua tokens.
+ *
+ * This is also the target for the commands of the bundled types: their arguments, label filters, LOADCHUNK, and with
+ * RESP3 the FORMAT of JSON replies. Its corpus has scripts for each. */
 #include "core/base/rng.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/clients.h"

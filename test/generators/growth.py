@@ -3,7 +3,10 @@
 An accepted form of each command, and each job of growth_jobs.py, runs on 4 shards and on 64. The costs are the messages
 between shards, the basic blocks of all shards, and memory. A command may cost a tenth more, and a job half as much
 again, plus a small constant. Whatever grows more is in GROWING, with its reason, and still may not grow faster than the
-shards. Only `cmake/test.sh long shard-costs` runs the jobs and compares the work."""
+shards. Only `cmake/test.sh long shard-costs` runs the jobs and compares the work.
+
+The client is on shard 0. Of the commands in LEFT_OUT of examples.py, only those that the jobs use and CLUSTER's
+reports are compared."""
 
 import binascii
 import contextlib

@@ -6,6 +6,7 @@ Each episode runs twice. First, copies of it fill an empty database, which is re
 Then it runs on the aged servers, which keep their data for the whole search and are recounted at its end: that finds a sum that drifts.
 
 A finding on an aged server is not shrunk. Repeat it with the search's first seed and its number of episodes.
+Such a repeat can differ, because eviction may choose other keys.
 """
 
 import json

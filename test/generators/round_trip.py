@@ -3,6 +3,9 @@
 A primary with an AOF runs the writes. Its values are compared with those of a replica, with what RESTORE makes of their DUMP on a third
 server, and at the end with what it loads from its own AOF. The replica has another shard count, and its clock is a second behind, so
 an effect that depends on the time gives another value there.
+
+The replica must never drop its link. Some episodes also take a BACKUP, and compare a server that restores it.
+Comparing after many writes is much faster than after each. Of search indexes, only the names are compared.
 """
 
 import random

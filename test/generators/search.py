@@ -2,7 +2,10 @@
 
 Two outcomes do not fail a search. An episode is *abandoned* if a reply takes longer than --patience or exceeds the
 output limit, or if a key expires while it is compared. A finding is *not repeatable* if it does not occur three times
-in a row; a crash always counts."""
+in a row; a crash always counts.
+
+If a reply is missing while other clients are served, the cause is usually a script that loops. Otherwise repeat the
+seed on an idle machine."""
 
 import collections
 import itertools

@@ -4,7 +4,10 @@ Always, each reply must come in time, memory must stay within its bounds, no sha
 and deleting all keys must free the whole file. Whether the server *has room* is calculated from the shape. With room,
 each reply is the oracle's, and nothing is evicted or gets OOM. Without, a reply may be a miss if the policy may evict
 the key, and only requests that add data get OOM, never half-way. A seed repeats the commands, but not the server's
-timing or sampling."""
+timing or sampling.
+
+The oracle has as much RAM as the server has RAM and flash, or no limit if the data exceeds that. After a round has
+overfilled the file, the remaining keys must amount to FULL_FILE_SHARE_MIN of it. Findings are not shrunk."""
 
 import collections
 import concurrent.futures

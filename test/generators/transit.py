@@ -1,4 +1,7 @@
-"""Holds many requests of one command in transit on a nearly full server, and checks that another client may still write."""
+"""Holds many requests of one command in transit on a nearly full server, and checks that another client may still write.
+
+It stalls one shard, and lets many clients send an accepted form of the command. CI checks a sample, and a run
+without --matrix all commands."""
 
 import fnmatch
 

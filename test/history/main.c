@@ -13,7 +13,10 @@
  * With --replica-port, some clients of a `registers` workload read from a replica, and must see a growing prefix of the
  * primary's order. pytest builds this program; by hand:
  *
- *   cc -std=c23 -D_GNU_SOURCE -O2 -pthread -I. -o history $(find test/history test/workloads -name '*.c') */
+ *   cc -std=c23 -D_GNU_SOURCE -O2 -pthread -I. -o history $(find test/history test/workloads -name '*.c')
+ *
+ * The admin-* workloads need enable-debug-command, and change the server's configuration. They, `queues` and
+ * `queue-order` do not support --crash. */
 #include "test/history/recorded.h"
 #include "test/history/selftest.h"
 #include "test/history/traffic_driver.h"

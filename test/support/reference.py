@@ -11,6 +11,8 @@ Each of Redis's modules is a reference of its own: a server with that module alo
 After changing a script, a template or a table of cases, record again with `pytest test --record`, or with one file or
 -k. Only results that have changed are rewritten, so delete a file of recorded/ first to drop those of removed tests. To
 record a module's results, list its .so file in BASALT_PEER_MODULES, and add --module NAME.
+
+NAME is the module's name in MODULE LIST. Vector sets are built into Redis, and need no file.
 """
 
 import base64

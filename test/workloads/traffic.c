@@ -5,7 +5,9 @@
  * each workload, because copies would drift apart.
  *
  * The clock counts pipelines and not commands, so fewer orders in real time are checked, and a reply counts as an
- * acknowledgement only once its whole pipeline is answered. */
+ * acknowledgement only once its whole pipeline is answered.
+ *
+ * Only the history checker runs queue-order and admin-saves, and only the simulator runs tracking. */
 #include "test/workloads/traffic.h"
 
 #include <ctype.h>

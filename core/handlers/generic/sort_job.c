@@ -401,6 +401,7 @@ struct stored_list {
     bool is_too_large;
 };
 
+/* With GET, the new list may take all the free memory, and that of the value that it replaces. */
 static bool put_stored(void *ctx, bool exists, struct bytes text) {
     struct stored_list *stored = ctx;
     uint64_t allocated_bytes = stored->bytes;

@@ -20,7 +20,8 @@
  *       document may change then.
  *   I2  No hit is added while the styler has rows, because it could displace one of them.
  *
- * Every shard parses the command, and each of those copies counts as memory of the query. */
+ * Every shard parses the command, and each of those copies counts as memory of the query, already while it is parsed.
+ * So do the JSON paths of RETURN and LOAD, with their regular expressions. */
 #include "core/search/results/search_part.h"
 
 #include "core/base/dynarray.h"

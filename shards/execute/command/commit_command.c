@@ -117,7 +117,8 @@ static bool uses_no_data(const struct command *command) {
                                              !command_has(command, TRAIT_FINDS_KEYS));
 }
 
-/* True for the subcommands of FUNCTION that read or change the libraries, which count as unknown keys. */
+/* True for the subcommands of FUNCTION that read or change the libraries, which count as unknown keys. So no
+ * reply shows a change of a library before the replicas have it. */
 static bool uses_libraries(const struct command *command) {
     return command->group == GROUP_SCRIPTING && command->scope == SCOPE_NODE;
 }

@@ -172,6 +172,7 @@ void repl_primary_drop(struct shard *shard, struct repl_session *session, const 
 /* ---- each event loop iteration ---- */
 
 /* As in Redis 8.12, bytes that the backlog keeps anyway reach neither limit. */
+/* A replica whose lag is within repl-backlog-size is dropped at neither the hard nor the soft output limit. */
 static bool is_over_limit(const struct shard *shard, struct repl_session *session, int64_t now_ms) {
     const struct config *config = shard->engine.config;
     struct config_output_limit limit =

@@ -7,7 +7,9 @@
  *
  * A failover by Basalt's sentinels saves no directive that has been edited, in the file or in an included one
  * (config_digest_index). If a changed user or role is declared in an included file or on the command line, it saves no
- * users or roles at all, and logs that. */
+ * users or roles at all, and logs that.
+ *
+ * A change of min-replicas-to-write or requirepass replies only when the writes in flight have ended. */
 #include "shards/server/admin/cmd_config.h"
 
 #include "core/base/mem.h"

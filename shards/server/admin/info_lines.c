@@ -122,6 +122,7 @@ static void info_put_number(struct buf *text, const char *before, uint64_t value
     buf_put(text, number, num_from_uint(number, value));
 }
 
+/* avg_ttl is exact: it comes from the sum of all expiry times, and not from a sample. */
 void info_put_keyspace(const struct info *info, struct buf *text) {
     int64_t now_ms = info->now_us / US_PER_MS;
     for (size_t i = 0; i < info->sum.dbs.sorted.count; i++) {

@@ -179,6 +179,7 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
     }
     if (item == RDB_ITEM_AUX && r->warm != NULL)
         recovery__warm_take_field(r, f->name.bytes, f->value.bytes);
+    /* A snapshot that seeds a new AOF keeps its replication offset. */
     if (item == RDB_ITEM_AUX && (!r->is_aof || r->has_snapshot) && !r->is_preload)
         rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)

@@ -463,6 +463,7 @@ def test_a_replica_keeps_its_writes_if_another_has_followed_the_restored_primary
 
 
 def test_a_primary_with_copied_files_waits_for_the_replica_with_later_writes(site):
+    """Copied files may be old, so such a primary waits for all its replicas."""
     primary, behind, current, sentinel = deploy(site, *[["save 3600 1"]] * 3)
     assert write_to_all(primary, 2) == 1 and behind.terminate() == 0
     stop_and_snapshot(primary, sentinel, copy_files)()

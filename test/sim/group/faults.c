@@ -122,6 +122,7 @@ static void fail_disk(struct node *victim, int64_t ms) {
     break_disk(victim, ms, disk);
 }
 
+/* Delays asynchronous file operations and the saves of state files, but no other synchronous call. */
 static void hang_disk(struct node *victim, int64_t ms) {
     machine_disk_faults(victim->machine)->stall_until_ns = simulation_now_ns() + ms * NS_PER_MS;
     victim->has_had_bad_disk = true;

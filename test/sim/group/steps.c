@@ -3,7 +3,11 @@
  *
  * Any command of a step may fail, because faults run meanwhile. A step then repeats it or gives up, as an operator
  * would. It need not wait for the result: the round does that, and then checks the data. A step that takes data from a
- * node sets its is_amnesic. */
+ * node sets its is_amnesic.
+ *
+ * The column gives_up marks a step that may lose writes, such as a forced failover. With a fault, the group may then
+ * also stay down. The writes of later rounds are checked as usual. No step forces a change of a slot's owner, as
+ * `redis-cli --cluster fix` can. */
 #include "test/sim/group/round.h"
 #include "test/sim/group/terms.h"
 

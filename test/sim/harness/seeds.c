@@ -5,7 +5,10 @@
  * SIM_COUNTERS=1 the counters of a tier or of compression.
  *
  * Code between two yield points is atomic here, so add a YIELD_POINT wherever another thread could observe an
- * intermediate state. */
+ * intermediate state.
+ *
+ * Only about one seed in 130 has both compression and the workload `flash`, so set SIM_TIER=flash and
+ * SIM_COMPRESS=yes to search there. group_sim prints no counters. */
 #include "test/sim/harness/seeds.h"
 
 #include "core/base/attr.h"
