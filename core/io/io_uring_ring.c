@@ -63,7 +63,7 @@ enum { FEATURE_NO_IOWAIT = 1 << 17, ENTER_NO_IOWAIT = 1 << 7 };
 /* Chooses the size of the submission queue. Recent kernels charge rings to their user's RLIMIT_MEMLOCK, whose default
  * of 8 MiB holds ten rings of full size. All `ring_count` rings get the same size, so that the first cannot use up the
  * limit. Half of the limit is left for the user's other processes. A ring is always resident, so `bytes_max` limits it
- * too, unless that is 0. */
+ * too, unless that is 0. The smallest ring takes about 60 KiB. */
 static unsigned fit_entries(unsigned ring_count, size_t bytes_max) {
     const rlim_t entry_bytes = sizeof(struct io_uring_sqe) + CQ_PER_SQ * sizeof(struct io_uring_cqe);
     unsigned entries = SQ_ENTRIES;

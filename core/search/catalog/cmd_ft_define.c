@@ -29,7 +29,8 @@
  * If the creator of a TEMPORARY index is missing, off or no longer allowed at its expiry, the index is dropped with a
  * warning, and its keys stay.
  *
- * Every shard keeps a copy of a definition, so its size counts towards maxmemory once for each shard. */
+ * Every shard keeps a copy of a definition, so its size counts towards maxmemory once for each shard. That is
+ * about 4 kB for an empty index. */
 #include "core/search/catalog/cmd_ft_define.h"
 
 #include "core/base/mem.h"

@@ -49,7 +49,8 @@
 #define EVICTION_CLAIM_BYTES_MAX (UINT64_C(1) << 50)
 
 enum {
-    EVICTION_SLACK_DIVISOR = 1024, /* the slack of all shards together is the limit divided by this */
+    /* The slack of all shards together is the limit divided by this. Eviction may so free 0.1 % too much. */
+    EVICTION_SLACK_DIVISOR = 1024,
     EVICTION_SLACK_BYTES_UNLIMITED = 4 << 20, /* the slack of all shards together without a limit */
     EVICTION_SLACK_BYTES_MIN = 512,
     EVICTION_SLACK_BYTES_MAX = 1 << 20,
