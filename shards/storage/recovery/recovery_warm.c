@@ -8,8 +8,7 @@
  *       memory, is not repeated.
  *   I3  Scripts and statistics take effect only after the checksum has been verified.
  *
- * A save replaces the keys file atomically, so a damaged one is a reason to check the disk. A cache that starts empty
- * instead sends every read on to the application's database until it has filled again.
+ * A save replaces the keys file atomically, so a damaged one is a reason to check the disk.
  *
  * If a keys file that must not be used again cannot be deleted, the server does not start, because a later start
  * could load it. Its directory must be made writable. */
