@@ -50,7 +50,7 @@
  *   I5  committed[1] <= committed[0]: an effect counts as replicated only once it is stored.
  *   I6  A shard has one notice, which carries no data: its handler reads the progress of the shards that it waits for.
  *       A message per rise and coordinator would grow with the square of the shards. The losing interleaving: the
- *       handler reads `committed`, the owner raises it and sees has_notice still set, and the handler clears that. So
+ *       handler reads `committed`, the owner raises it and sees the lock still held, and the handler releases it. So
  *       each side writes first, and reads after a fence. */
 #include "shards/request/commit/commit.h"
 
@@ -123,8 +123,8 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify);
 /* Releases the replies that other shards have committed, and checks this shard's commit groups. */
 static void on_notice(struct shard *shard, [[maybe_unused]] struct message *message) {
     struct shard *const *shards = shard->server->shards;
-    atomic_store_explicit(&shard->commit->has_notice, false, memory_order_release);
-    atomic_thread_fence(memory_order_seq_cst); /* I6 */
+    sync_unlock(&shard->commit->notice_lock);
+    baton_fence(&shard->baton); /* I6 */
     YIELD_POINT();
     struct shard_set sources = shard->pending_replies->awaited;
     /* Replies that are still on their way must fail too. */
@@ -144,10 +144,9 @@ static void on_notice(struct shard *shard, [[maybe_unused]] struct message *mess
 static void send_notice(struct shard *shard, unsigned to) {
     struct commit *target = shard->server->shards[to]->commit;
     YIELD_POINT();
-    if (atomic_load_explicit(&target->has_notice, memory_order_relaxed) ||
-        atomic_exchange_explicit(&target->has_notice, true, memory_order_acquire)) {
-        shard_set_add(&shard->outbox.to_notify,
-                      to); /* its sender may run a slow command before it wakes `to` */
+    if (sync_is_locked(&target->notice_lock, memory_order_relaxed) || !sync_try_lock(&target->notice_lock)) {
+        /* The notice's sender may run a slow command before it wakes `to`. */
+        shard_set_add(&shard->outbox.to_notify, to);
         return;
     }
     YIELD_POINT();
@@ -159,9 +158,9 @@ static void send_notices(struct shard *shard, struct shard_set *targets) {
     shard_set_remove(targets, shard->index);
     if (shard_set_is_empty(targets))
         return;
-    atomic_thread_fence(memory_order_seq_cst); /* I6 */
+    baton_fence(&shard->baton); /* I6 */
     SHARD_SET_FOR_EACH (to, targets)
-        prefetch_line(&shard->server->shards[to]->commit->has_notice);
+        prefetch_line(&shard->server->shards[to]->commit->notice_lock);
     SHARD_SET_FOR_EACH (to, targets)
         send_notice(shard, to);
 }

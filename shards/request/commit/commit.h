@@ -14,6 +14,7 @@
  * Thread: the holder of the shard's baton. Functions work without shard->has_lsns unless stated otherwise. */
 #pragma once
 
+#include "core/base/sync.h"
 #include "shards/request/commit/commit_group.h"
 #include "shards/request/commit/last_writes.h"
 #include "shards/request/commit/pending_replies.h"
@@ -53,7 +54,8 @@ struct commit {
     alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t committed[2];
     atomic_uint_fast64_t abandoned; /* up to this LSN, replies that wait for replicas become errors */
 
-    alignas(CACHE_LINE_BYTES) atomic_bool has_notice; /* whoever sets it sends `notice` (I6) */
+    /* Held from the sending of `notice` until its handler begins. Nobody waits for it (I6). */
+    alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas notice_lock;
     struct message notice;
 
     alignas(CACHE_LINE_BYTES) uint64_t lsn; /* for the next effect (I1) */
