@@ -216,7 +216,7 @@ if(BASALT_YIELD)
         add_test(NAME sim/${stem}_quick COMMAND sim_${stem} ${seeds})
         set_tests_properties(sim/${stem}_quick PROPERTIES LABELS quick TIMEOUT 600)
     endforeach()
-    # Seeds that have found rare faults. CI runs them only without ASan, where they take a sixth of the time.
+    # Seeds that have found rare faults.
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
                 "cluster_sim;1;1183811166" # a candidate repeats its request to fetch just as the fetch ends
@@ -245,7 +245,7 @@ if(BASALT_YIELD)
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")
         add_test(NAME sim/${name} COMMAND sim_${run})
-        set_tests_properties(sim/${name} PROPERTIES LABELS "sim;regression" TIMEOUT 600 ENVIRONMENT SIM_COMPRESS=no)
+        set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT SIM_COMPRESS=no)
     endforeach()
     set_property(TEST sim/group_sim_900031 APPEND PROPERTY ENVIRONMENT
                  SIM_STEPS=grow-and-shrink,import-slot SIM_LAYOUTS=cluster,cluster-of-two)

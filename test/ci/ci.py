@@ -38,6 +38,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import areas
+import lint
 import portability
 import skips
 
@@ -55,6 +56,7 @@ PYTEST_WORKERS = str(min(int(JOBS) + 4, 8))
 # A command that runs longer is considered hung.
 COMMAND_SECONDS_MAX = 3600
 FUZZ_SECONDS = 60  # per target
+ASAN_SEEDS = 300  # per simulator, in the long tier
 FEW_SEEDS = 40  # per simulator, in the slowest builds of the long tier
 SOAK_SEEDS = 3000  # per simulator
 SOAK_COSTS = {"sim_group_sim": 5}  # a simulator with slow seeds runs that many times fewer
@@ -105,14 +107,17 @@ def build_commands(preset, tier, target=None):
     """Returns the commands that configure a preset and build one target, or by default all that the tier tests."""
     few_seeds = ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={FEW_SEEDS};{seed()}"]
     options = {"release": ["-DBASALT_WERROR=ON"],
-               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds};{seed()}",
+               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={ASAN_SEEDS};{seed()}",
+                        f"-DBASALT_ASAN_QUARANTINE_MB={tier.asan_quarantine_mb}",
                         f"-DBASALT_UNIT_USE_AFTER_RETURN={tier.asan_unit_use_after_return}"],
                "hostile": few_seeds,
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', FUZZ_SECONDS)}"]}
     flags = {"asan": tier.asan_flags, "tsan": tier.tsan_flags}.get(preset, "")
-    target = target or {"dev": tier.dev_target, "release": tier.release_target}.get(preset, "all")
+    target = target or {"dev": tier.dev_target, "release": tier.release_target, "tsan": "stress-programs",
+                        "asan": " ".join(["basalt-server", *(f"{label}-programs" for label in tier.asan_labels.split("|"))]),
+                        }.get(preset, "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
             ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
 
@@ -219,12 +224,11 @@ def tally_ctest(report, tally):
     return skipped
 
 
-def ctest(build_dir, labels, tally, jobs=JOBS, env=None, names=".*", without=None):
-    """Runs the tests that have one of the labels and one of the names, and lack the label `without`. None of them may skip."""
+def ctest(build_dir, labels, tally, jobs=JOBS, env=None, names=".*"):
+    """Runs the tests that have one of the labels and one of the names. None of them may skip."""
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory) / "ctest.xml", Path(directory) / "log"
         status = call("ctest", "--test-dir", build_dir, "-L", f"^({labels})$", "-R", f"^({names})$", "-j", jobs, "--quiet",
-                      *(["-LE", f"^{without}$"] if without else []),
                       "--output-on-failure", "--no-tests=error", "--output-junit", str(report), "--output-log", str(log),
                       "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000",
                       env={"CRITERION_VERBOSITY_LEVEL": "1", **(env or {})}, check=False)  # otherwise Criterion hides skips
@@ -315,13 +319,14 @@ def every(*steps):
 
 
 @contextlib.contextmanager
-def sanitizer_logs(preset):
+def sanitizer_logs(preset, tier):
     """Yields the environment that makes sanitizers write their reports to files. Any report fails the stage."""
     logs = ROOT / "build" / preset / "sanitizer-logs-e2e"
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir()
     try:
-        yield {"ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1:handle_sigill=1:handle_sigtrap=1",
+        yield {"ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1:handle_sigill=1:handle_sigtrap=1"
+                               f":quarantine_size_mb={tier.asan_quarantine_mb}",
                "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1"}
     finally:
         call("test/ci/sanitizers/check_logs.sh", str(logs), quiet=True)
@@ -335,8 +340,8 @@ def smoke_tests(preset, tier, matrix, tally):
     # Each worker imports every file that it is given, which takes seconds for all of them.
     candidates = [*sorted(ROOT.glob("test/e2e/**/test_*.py")), ROOT / "test/compat/test_pipelines.py"]
     files = [str(path.relative_to(ROOT)) for path in candidates if "mark.smoke" in path.read_text()]
-    with sanitizer_logs(preset) as logging:
-        pytest(tally, *files, f"--matrix={matrix}", marks="smoke and not long_tools", env=env | logging)
+    with sanitizer_logs(preset, tier) as logging:
+        pytest(tally, *files, f"--matrix={matrix}", marks=f"smoke and {tier.asan_marks}", env=env | logging)
 
 
 def stage_rules(_tier, tally):
@@ -345,9 +350,9 @@ def stage_rules(_tier, tally):
     check(tally, PYTHON, "test/rules/rules.py")
 
 
-def stage_format(_tier, tally):
+def stage_format(tier, tally):
     """C files match clang-format"""
-    check(tally, PYTHON, "test/rules/format.py", "--check")
+    check(tally, PYTHON, "test/rules/format.py", "--check", *tier.format_arguments)
 
 
 def stage_lint(tier, tally):
@@ -380,9 +385,9 @@ def stage_release(tier, _tally):
 
 
 def stage_asan(tier, tally):
-    """ASan and UBSan: unit tests, simulators, the fuzz corpus, and the end-to-end tests marked smoke"""
+    """ASan and UBSan: unit tests, the fuzz corpus, the end-to-end tests marked smoke, and in the long tier the simulators"""
     build("asan", tier)
-    every((lambda: ctest("build/asan", "unit|sim|corpus", tally, env={"BASALT_LONG": tier.asan_share}, without=tier.asan_omits),),
+    every((lambda: ctest("build/asan", tier.asan_labels, tally, env={"BASALT_LONG": tier.asan_share}),),
           (smoke_tests, "asan", tier, tier.asan_matrix, tally))
 
 
@@ -401,7 +406,7 @@ def stage_tsan_e2e(tier, tally):
 
 def stage_spin(tier, tally):
     """Model checking: the models hold and their injected bugs are found"""
-    counted(tally, "test/model/run.sh", *tier.model_arguments)
+    counted(tally, "env", "CC=clang-22", "test/model/run.sh", *tier.model_arguments)
 
 
 def stage_fuzz(tier, tally):
@@ -495,7 +500,7 @@ def stage_soak_rdb(tier, tally):
     """More damaged RDB files, under ASan"""
     program = "unit_core_rdb_rdb_file_reader_test"
     build("asan", tier, program)
-    with sanitizer_logs("asan") as logging:  # Criterion exits with 0 after a leak
+    with sanitizer_logs("asan", tier) as logging:  # Criterion exits with 0 after a leak
         check(tally, f"build/asan/test/{program}", env=logging | {"BASALT_LONG": "10"})
 
 
@@ -670,20 +675,22 @@ class Tier:
     stages: tuple = tuple(CI_STAGES)
     dev_target: str = "native"  # the asan stage has the other unit tests: cmake/tests.cmake
     dev_labels: str = "unit-native|sim|stress"
-    dev_share: str = "0.3"  # of the unit tests' repetitions and the simulators' seeds: test/unit/seed.h
+    dev_share: str = "0.15"  # of the unit tests' repetitions and the simulators' seeds: test/unit/seed.h
     release_target: str = "basalt-server"
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
     # Its four checks of pointers would take a third of the remaining time, and ASan finds the invalid accesses without them.
     asan_flags: str = "-fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow"
-    asan_seeds: int = 5  # per simulator
+    asan_labels: str = "unit|corpus"  # the dev stage runs the simulators
     asan_share: str = "0.1"  # like dev_share
-    asan_omits: str = "regression"  # a label of tests that the dev stage runs too: cmake/tests.cmake
+    asan_quarantine_mb: int = 16  # until it is full, each allocation takes new pages from the kernel
+    asan_marks: str = "not slow and not long_tier and not long_tools"  # of the smoke tests, which the e2e stage runs too
     asan_unit_use_after_return: bool = False  # see cmake/tests.cmake
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
     e2e_matrix: int = 1
     e2e_preset: str = "release"
     e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
-    e2e_marks: str = "not long_tools"
+    e2e_marks: str = "not long_tier and not long_tools"
+    format_arguments: tuple = ("--since", lint.EXEMPT_COMMIT)
     model_arguments: tuple = ()
     tsan_flags: str = "-O0"  # for the compiler: optimising takes longer than the run
     has_new_seed: bool = False  # otherwise randomised tests use fixed seeds
@@ -691,12 +698,14 @@ class Tier:
 
 TIERS = {
     "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_target="all", dev_labels="unit|quick",
-                  e2e_preset="dev", e2e_tests=("test/e2e", "test/compat"), e2e_marks="not slow and not long_tools"),
+                  e2e_preset="dev", e2e_tests=("test/e2e", "test/compat"),
+                  e2e_marks="not slow and not long_tier and not long_tools"),
     "ci": Tier(),
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all",
-                 dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_flags="", asan_seeds=300,
-                 asan_share="1", asan_omits="", asan_unit_use_after_return=True, asan_matrix=0, e2e_matrix=0,
+                 dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_flags="",
+                 asan_labels="unit|sim|corpus", asan_share="1", asan_quarantine_mb=256, asan_marks="not long_tools",
+                 asan_unit_use_after_return=True, asan_matrix=0, e2e_matrix=0, e2e_marks="not long_tools", format_arguments=(),
                  model_arguments=("long",), tsan_flags="", has_new_seed=True),
 }
 
