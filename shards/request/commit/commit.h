@@ -197,6 +197,6 @@ bool commit_is_stored(const struct shard *shard, unsigned from, uint64_t lsn);
 /* Makes shard `from` send a notice to this one when commit_is_stored has become true. */
 void commit_request_notice(struct shard *shard, unsigned from, uint64_t lsn);
 
-/* On a coordinator that has begun to wait for shard `from`, by holding a reply with this LSN. The notice for that LSN
- * may have overtaken the reply, and is then repeated. */
+/* On a coordinator that has begun to wait for a level of shard `from`, by holding a reply with this LSN. The notice for
+ * that LSN may have overtaken the reply, and is then repeated. */
 void commit_catch_up(struct shard *shard, unsigned from, uint64_t lsn);

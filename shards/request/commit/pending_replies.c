@@ -55,9 +55,8 @@ bool pending_replies_add(struct pending_replies *pending, unsigned from, const s
     pending->from[from].newest = lsn_later(entry->lsn, pending->from[from].newest);
     pending->count += entry->count;
     entry->conn->in_flight++;
-    bool was_awaited = shard_set_has(&pending->awaited, from);
     shard_set_add(&pending->awaited, from);
-    return !was_awaited;
+    return q->tail - q->head == 1;
 }
 
 bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint64_t lsn, struct conn *conn,

@@ -94,7 +94,7 @@ static inline uint64_t pending_replies_find_unstored(const struct pending_replie
 }
 
 /* Holds a reply until shard `from` has committed its LSN, which has not failed. Copies the entry. Returns true
- * if that shard was not awaited, in which case the caller must call commit_catch_up. */
+ * if it is the first of its queue, in which case the caller must call commit_catch_up. */
 bool pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
 
 /* Holds one more reply of a pipeline cheaply, by copying it into the position of the connection's previous reply. That

@@ -1,6 +1,7 @@
 /* A reply may reach its coordinator after the news that its shard no longer waits for replicas or the AOF. */
 #include "shards/request/inflight/reply.h"
 
+#include "shards/request/commit/commit.h"
 #include "shards/request/commit/pending_replies.h"
 #include "shards/runtime/traffic_counters.h"
 #include "test/unit/shards/aof_fixture.h"
@@ -60,6 +61,37 @@ Test(reply, a_late_reply_to_a_write_that_a_lost_aof_has_discarded_is_an_error) {
         cr_expect(deliver(shard, is_merged, 80, "-MISCONF "));
         cr_expect_not(deliver(shard, is_merged, 82, "-MISCONF "));
         cr_expect_not(deliver(shard, is_merged, 0, "-MISCONF "));
+    }
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+/* Both replies come after the notice, as those of split commands do that have waited for another shard. */
+Test(reply, a_late_reply_that_is_stored_does_not_wait_for_the_replicas_of_another) {
+    struct aof_fixture fixture;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, 2));
+    fixture_iterate(&fixture);
+    struct shard *shard = fixture.server->shards[0], *owner = fixture.server->shards[1];
+    commit_set_limit(owner, COMMIT_REPLICAS, 1);
+    uint64_t lsn = commit_reserve(owner, false);
+    commit_set_limit(owner, COMMIT_AOF, commit_cut(owner));
+    shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
+    struct conn *conns[2];
+    for (unsigned i = 0; i < COUNT_OF(conns); i++) {
+        struct reply_source source = {1, i == 0 ? lsn | LSN_IS_REPLICATED : lsn};
+        conns[i] = conn_new(&shard->host, i + 1);
+        conns[i]->in_flight++;
+        reply_deliver_merged(shard, conns[i], reply_order_open(&conns[i]->order, false),
+                             buf_span_plain(BYTES_LIT("+OK\r\n")), &source, 1);
+    }
+    shard_run_inbox(shard);
+    cr_expect_eq(conns[0]->out.len, 0);
+    cr_expect(bytes_equal(buf_bytes(&conns[1]->out), BYTES_LIT("+OK\r\n")));
+    pending_replies_fail_all(shard);
+    for (unsigned i = 0; i < COUNT_OF(conns); i++) {
+        link_remove(&conns[i]->output_link);
+        conn_free(conns[i]);
     }
     fixture_kill(&fixture);
     fixture_end(&fixture);
