@@ -101,7 +101,7 @@ static void embargo_on_answer(struct shard *shard, struct message *message) {
 /* True once the replies up to that of `cause` have arrived. A blocked command has none to wait for (I3), and a command
  * that has shared the position of the one before has left its own unused. */
 static bool embargo_has_replies(const struct shard *shard, struct push_cause cause) {
-    const struct conn *conn = shard_find_conn(shard, cause.conn_id);
+    const struct conn *conn = shard_find_any_conn(shard, cause.conn_id);
     if (conn == NULL)
         return true;
     uint64_t end = MIN_OF(cause.position + 1, conn->order.next - (conn->blocked_client != NULL));

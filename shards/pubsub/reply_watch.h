@@ -20,7 +20,7 @@ struct reply_watch {
     uint64_t position;
     bool awaits_output; /* the replies must have moved to the output; otherwise they may still be held */
     /* Takes the watch, whose `position` is then the first that has not got that far; UINT64_MAX if the connection is
-     * gone. It may start the watch again, for a later position. */
+     * gone, or with awaits_output closing. It may start the watch again, for a later position. */
     void (*on_reached)(struct shard *shard, struct reply_watch *watch);
 };
 

@@ -14,9 +14,14 @@
 
 static const int64_t SHARD_CLOCK_STEP_US = US_PER_S;
 
-struct conn *shard_find_conn(const struct shard *shard, uint64_t id) {
+struct conn *shard_find_any_conn(const struct shard *shard, uint64_t id) {
     struct hashtable_node *node = hashtable_find(&shard->conns_by_id, id);
     return node ? &CONTAINER_OF(node, struct shard_conn, id_node)->conn : NULL;
+}
+
+struct conn *shard_find_conn(const struct shard *shard, uint64_t id) {
+    struct conn *conn = shard_find_any_conn(shard, id);
+    return conn != NULL && !conn->close_asap ? conn : NULL;
 }
 
 void shard_set_clock(struct shard *shard, int64_t wall_us) {

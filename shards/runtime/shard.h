@@ -187,6 +187,9 @@ unsigned shard_of_key(const struct server *server, struct bytes key);
 /* Returns the shard's connection with this ID, or NULL if it is closed or closing. */
 struct conn *shard_find_conn(const struct shard *shard, uint64_t id);
 
+/* Also finds one that is closing, whose commands may still be in flight. */
+struct conn *shard_find_any_conn(const struct shard *shard, uint64_t id);
+
 /* Gives a connection without a socket, whose commands run as a primary's do. Initializes and borrows `host`. */
 struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host, uint64_t id);
 

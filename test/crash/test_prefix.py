@@ -328,6 +328,26 @@ def test_a_message_waits_for_a_write_that_has_yet_to_run_and_earlier_ones_do_not
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
+@pytest.mark.parametrize("is_event", [False, True])
+def test_the_messages_of_a_killed_client_still_wait_for_its_earlier_write(new_server, is_event):
+    """The event must wait even without an AOF, for that of the earlier write."""
+    server = new_server(shards=SHARDS, args=stall.ARGS | ({"notify-keyspace-events": "Eh"} if is_event else AOF))
+    subscriber = subscribe(server, "__keyevent@0__:hset" if is_event else "news")
+    writer, killer, observers = client_on(server, 0), client_on(server, 0), [client_on(server, shard) for shard in (0, 2)]
+    stall.spare_publishers(server, writer)
+    writer_id = writer("CLIENT", "ID")
+    with stall.stalled(server, 1):
+        writer.send_raw(encode(*STORE) + encode(*(("HSET", QUEUE, 1, 1) if is_event else PUBLISH)))
+        stall.settle(*observers)
+        killer.send("CLIENT", "KILL", "ID", writer_id)
+        assert writer.sock.recv(1) == b""
+        stall.settle(*observers)
+        assert subscriber.is_silent(0.001)
+    expected = [JOB.encode(), QUEUE.encode()] if is_event else [b"stored"]
+    assert [subscriber.read()[2] for _ in expected] == expected
+
+
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_a_message_does_not_wait_for_the_acknowledgements_of_replicas(new_server):
     primary = new_server(shards=SHARDS, args=REPLICATION | AOF | {"appendfsync": "always", "min-replicas-ack-timeout": 600_000})
     replica = follow(new_server, primary)

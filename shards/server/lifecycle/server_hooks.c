@@ -140,7 +140,6 @@ static void server_conn_abandoned(struct conn *conn) {
 
 static void server_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
     if (conn->activity.has_sent_shutdown && atomic_load(&shard->server->is_stopping))
         io_stream_keep_socket(&conn->stream); /* I4 of shutdown.c */
     blocking_conn_closing(conn);
@@ -150,6 +149,8 @@ static void server_conn_closing(struct conn *conn) {
 }
 
 static void server_conn_gone(struct conn *conn) {
+    struct shard *shard = conn->host->ctx;
+    hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
     multi_free(conn);
     blocking_conn_gone(conn);
     repl_link_conn_gone(conn);
