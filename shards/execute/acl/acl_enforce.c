@@ -165,6 +165,19 @@ bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const s
     return user && acl_check(user, &call, &at) == ACL_ALLOWED;
 }
 
+bool acl_enforce_would_admit(const struct shard *shard, uint32_t user_id, const struct acl_request *request) {
+    if (!acl_enforce_is_allowed(shard, user_id, request))
+        return false;
+    if (user_id == 0 || !command_has(request->command, TRAIT_KEY_PATTERNS))
+        return true;
+    struct acl_call call = acl_enforce_call(shard, request);
+    struct buf error = {};
+    bool is_allowed =
+        acl_enforce_check_patterns(acl_users_find_id(shard->host.users, user_id), &call, &error);
+    buf_deinit(&error);
+    return is_allowed;
+}
+
 uint32_t acl_enforce_user_id(const struct request *r) {
     return r->user != 0 ? r->user : conn_user_get_id(r->to.conn);
 }

@@ -38,7 +38,7 @@ static bool txn_pipeline_has_woken(const struct exec *x) {
 static bool txn_pipeline_admits(struct shard *shard, const struct request *request,
                                 const struct multi_batch_item *item) {
     struct acl_request call = {ACL_CONTEXT_TOPLEVEL, item->command, item->argc, item->argv, request->db};
-    if (UNLIKELY(request->user != 0) && !acl_enforce_is_allowed(shard, request->user, &call))
+    if (UNLIKELY(request->user != 0) && !acl_enforce_would_admit(shard, request->user, &call))
         return false;
     if (request->multi->has_several_slots && !slot_check_is_settled(shard, request))
         return false;

@@ -8,7 +8,8 @@
  *
  *   I1  Input is looked through once, however often its connection waits. The result is kept until more arrives.
  *   I2  A stretch that has been found stays as it is until it has begun, so a client that keeps sending gets on.
- *   I3  A stretch begins when all earlier commands of its connection have been answered. */
+ *   I3  A stretch begins when all earlier commands of its connection have been answered.
+ *   I4  It begins at an admitted command on data or channels. So a client that may use neither delays nobody. */
 #include "shards/frontend/route/route_stretch.h"
 
 #include "shards/execute/acl/acl_enforce.h"
@@ -305,6 +306,8 @@ ATTR_NOINLINE static bool stretch_begin(struct shard *shard, struct conn *conn,
         route_stretch_forget(conn);
         return false;
     }
+    if (stretch_find_use(parsed->command) == 0 && multi_action_of(parsed->command) != MULTI_EXECUTES) /* I4 */
+        return false;
     if (stretch_waits_first(shard, conn, parsed) ||
         (!route->stretch.needs_solo && route_stretch_txn_begin(shard, conn, parsed, r)))
         return true;

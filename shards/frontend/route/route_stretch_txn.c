@@ -128,8 +128,8 @@ static bool stretch_txn_suits(const struct request *r) {
 /* I1. Sets r->slot_check. */
 static bool stretch_txn_admits(struct shard *shard, struct conn *conn, const struct conn_request *p,
                                struct request *r) {
-    if (acl_enforce_would_deny(
-            shard, conn, &(struct acl_request){ACL_CONTEXT_TOPLEVEL, p->command, p->argc, p->argv, conn->db}))
+    struct acl_request call = {ACL_CONTEXT_TOPLEVEL, p->command, p->argc, p->argv, conn->db};
+    if (!acl_enforce_would_admit(shard, conn->acl_user_id, &call))
         return false;
     struct buf error = {};
     bool is_admitted = true;

@@ -148,6 +148,26 @@ def test_the_commands_of_a_transaction_are_answered_and_counted_one_by_one(new_s
     assert counts(client) == (1, 0) and client("ACL", "LOG") == []
 
 
+@pytest.mark.parametrize("option", ["GET", "BY"])
+def test_the_patterns_of_sort_need_permission_in_a_transaction(new_server, option):
+    _, client, _ = start(new_server)
+    client("MSET", *[word for i in range(10) for word in (f"secret{i}", -i)])
+    client("ACL", "SETUSER", "user", "on", "nopass", "+@all", f"~{LIST}")
+    client("AUTH", "user", "any")
+    denial = f"ERR {option} option of SORT denied due to insufficient ACL permissions."
+    assert client.pipeline(("LLEN", LIST), ("SORT", LIST, option, "secret*"), ("LLEN", LIST)) == [10, denial, 10]
+
+
+def test_a_client_that_has_not_logged_in_gets_no_solo(new_server):
+    server, client, _ = start(new_server)
+    client("CONFIG", "SET", "requirepass", "password")
+    stranger = server.client()
+    assert [reply.code for reply in stranger.pipeline(INCR, ("AUTH", "wrong"), INCR)] == ["NOAUTH", "WRONGPASS", "NOAUTH"]
+    assert counts(client) == (0, 0)
+    assert stranger.pipeline(INCR, ("AUTH", "password"), INCR, ("INFO", "nothing"), INCR)[2::2] == [1, 2]
+    assert counts(client) == (0, 1)
+
+
 @pytest.mark.parametrize("keys", [[LIST], [LIST, OTHER], []], ids=["one owner", "lent", "borrowed"])
 def test_a_blocked_client_is_served_between_two_commands(new_server, keys):
     _, client, waiter = start(new_server)
