@@ -44,6 +44,8 @@ struct shard_conn_route {
     uint16_t later_kinds;    /* what was found in their later windows (prefetch.h) */
     uint64_t searched_bytes; /* the input offset up to which that has been done */
     struct shard_conn_stretch stretch;
+    uint64_t
+        killed_offset; /* the input offset after a script that was killed in a stretch's failed transaction */
     /* If this equals conn->wait_position, it is enough that the last command before that position has run. Its reply
      * may still be held until its effects are committed. */
     uint64_t run_wait_position;

@@ -74,7 +74,7 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
 /* Checks against this shard's table, without an error text or an ACL LOG entry. Always true for user 0. */
 bool acl_enforce_is_allowed(const struct shard *shard, uint32_t user_id, const struct acl_request *request);
 
-/* Like acl_enforce_is_allowed, and also checks the patterns of SORT. Ask this for a command that gets no other check. */
+/* Like acl_enforce_is_allowed, and also checks the patterns of SORT. For a command that gets no other check. */
 bool acl_enforce_would_admit(const struct shard *shard, uint32_t user_id, const struct acl_request *request);
 
 /* Returns the real ID of the request's user, even if that user is unrestricted and request->user is therefore 0 (see

@@ -597,7 +597,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     bool is_busy = busy_is_any(shard->server);
     if (UNLIKELY(is_busy) && route_wait_for_watch(conn, command, true))
         return false;
-    bool is_refused = UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error);
+    bool is_refused = (UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error)) ||
+                      route_stretch_refuses(conn, parsed, &error);
     if (!is_refused &&
         (route_waits_for_publisher(shard, conn, command) || script_wait_postpone(shard, conn, &r, is_busy) ||
          route_stretch_postpone(shard, conn, parsed, &r)))

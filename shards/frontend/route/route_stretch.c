@@ -316,6 +316,14 @@ ATTR_NOINLINE static bool stretch_begin(struct shard *shard, struct conn *conn,
     return true;
 }
 
+bool route_stretch_refuses(const struct conn *conn, const struct conn_request *parsed, struct buf *error) {
+    uint64_t offset = shard_conn_of(conn)->route.killed_offset;
+    if (LIKELY(offset == 0) || offset != conn_input_offset_after(conn, parsed))
+        return false;
+    BUF_PUT_LIT(error, TXN_RETRY_KILLED);
+    return true;
+}
+
 bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct request *request) {
     if (solo_includes(conn, parsed))

@@ -32,5 +32,8 @@ unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsign
 bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct request *request);
 
+/* Returns true after appending the error, for a script that has been killed in a transaction that has then failed. */
+bool route_stretch_refuses(const struct conn *conn, const struct conn_request *parsed, struct buf *error);
+
 /* Has the connection's remaining input looked through anew. Any holder of the baton may call it. */
 void route_stretch_forget(struct conn *conn);

@@ -75,13 +75,22 @@ static void stretch_txn_deliver(struct shard *shard, struct conn *conn, const st
     }
 }
 
+/* The commands will run in a solo. A script that has been killed must not start again. */
+static void stretch_txn_give_up(struct conn *conn, const struct stretch_txn *txn) {
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    route->stretch.needs_solo = true;
+    for (unsigned i = 0; i < txn->batch->count; i++)
+        if (txn->batch->items[i].is_killed)
+            route->killed_offset = txn->offsets.items[i];
+}
+
 /* reply_taker.take */
 static void stretch_txn_take_reply(struct shard *shard, struct conn *conn, struct buf_span reply,
                                    const struct reply_source *sources, unsigned source_count) {
     struct stretch_txn *txn = CONTAINER_OF(shard_conn_of(conn)->reply_taker, struct stretch_txn, taker);
     shard_conn_of(conn)->reply_taker = NULL;
     if (txn->batch->run_count == 0) {
-        shard_conn_of(conn)->route.stretch.needs_solo = true;
+        stretch_txn_give_up(conn, txn);
         reply_deliver_merged(shard, conn, conn->order.next - 1, buf_span_plain(BYTES_NONE), NULL, 0);
     } else {
         stretch_txn_consume(shard, conn, txn);

@@ -29,14 +29,27 @@ bool route_wait_is_ordered(const struct conn *conn, const struct command *comman
                                 definitions_takes(conn, command);
 }
 
+/* True for a script or function that may publish, unless it stops all shards and so follows all earlier events. */
+static bool route_wait_may_publish(struct shard *shard, const struct command *command, int argc,
+                                   const struct bytes *argv) {
+    struct scripting_plan plan = scripting_plan(shard, command, argc, argv);
+    return plan.retry_subject != 0 && !plan.needs_all_shards;
+}
+
 /* True if the command may publish while earlier commands of its connection may still cause keyspace events. Key owners
  * publish those events when a command runs, and a PUBLISH pipelined after that command must not overtake them. */
 static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
                                       const struct conn_request *parsed, const struct command *command) {
-    return UNLIKELY(conn->order.head < shard_conn_of(conn)->route.until[ROUTE_EMITS_EVENTS]) &&
-           (multi_flags(conn, command) & CMD_MAY_REPLICATE) &&
-           (command->group != GROUP_SCRIPTING ||
-            scripting_plan(shard, command, parsed->argc, parsed->argv).retry_subject != 0);
+    if (LIKELY(conn->order.head >= shard_conn_of(conn)->route.until[ROUTE_EMITS_EVENTS]))
+        return false;
+    if (command->group == GROUP_SCRIPTING)
+        return route_wait_may_publish(shard, command, parsed->argc, parsed->argv);
+    const struct multi_batch *queued = multi_executed(conn, command);
+    for (unsigned i = 0; queued != NULL && i < queued->count; i++)
+        if (route_wait_may_publish(shard, queued->items[i].command, queued->items[i].argc,
+                                   queued->items[i].argv))
+            return true;
+    return (multi_flags(conn, command) & CMD_MAY_REPLICATE) != 0;
 }
 
 bool route_wait_for_earlier(struct shard *shard, struct conn *conn, const struct conn_request *parsed,

@@ -68,7 +68,7 @@ static void solo_try_grant(struct shard *shard, uint64_t finished_iteration) {
         return;
     }
     struct solo_part *part = solo_first_part(shard);
-    part->is_granted = shard->borrowers->active_count == 0;
+    part->is_granted = shard->borrowers->active_count == 0 && !client_pause_delays_solos(shard);
     client_pause_set_solo(shard, part->is_granted ? CLIENT_PAUSE_SOLO_GRANTED : CLIENT_PAUSE_SOLO_ASKED);
     if (part->is_granted && solo_count_down(shard, &part->solo->ungranted))
         shard_send(shard, part->solo->coordinator, &part->solo->granted);
@@ -87,7 +87,7 @@ static void solo_on_arrival(struct shard *shard, struct callback *arrival) {
 
 static void solo_open_gate(struct shard *shard) {
     if (conn_suspend_has_any(shard, SUSPEND_SOLO) || txn_retry_has_postponed(shard) ||
-        shard->primary_conn != NULL) {
+        shard->primary_conn != NULL || shard->engine.is_replica) {
         shard->solos->waiters_iteration = shard->iteration + 1;
         client_pause_recheck_retries(shard); /* wakes the shard */
     }

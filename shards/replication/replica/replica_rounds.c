@@ -45,6 +45,7 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/request/commit/commit.h"
+#include "shards/request/gate/client_pause.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
@@ -429,6 +430,7 @@ static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
         begin_routing(shard, rounds);
         return;
     }
+    client_pause_allow_solos(shard);
     if (rounds->step == ROUNDS_STEP_ROUTE && rounds->check == REPLICA_CHECK_PARALLEL) {
         begin_applying(shard, rounds);
         return;
@@ -444,12 +446,18 @@ static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
         shard_send(shard, 0, &rounds->message);
 }
 
+/* No round may be applied during a solo (route/solo.h). CHECK may last, so the rounds wait after that step. From then
+ * on, the solo waits for their multicast. */
+static bool may_coordinate(struct shard *shard, const struct replica_rounds *rounds) {
+    return rounds->pending == 0 && (rounds->step != ROUNDS_STEP_CHECK || client_pause_try_delay_solos(shard));
+}
+
 ATTR_NOINLINE static void run_rounds(struct shard *shard, bool may_route) {
     const struct replica_shard *local = shard->as_replica;
     if (local->coordinated != NULL)
         begin_checking(shard, local->coordinated);
     for (;;) {
-        if (local->coordinated != NULL && local->coordinated->pending == 0)
+        if (local->coordinated != NULL && may_coordinate(shard, local->coordinated))
             coordinate(shard, local->coordinated);
         else if (local->task == NULL || !run_task(shard, local->task, may_route))
             return;

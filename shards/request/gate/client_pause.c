@@ -79,6 +79,20 @@ void client_pause_set_solo(struct shard *shard, enum client_pause_solo solo) {
         conn_suspend_end(shard, SUSPEND_SOLO);
 }
 
+bool client_pause_try_delay_solos(struct shard *shard) {
+    shard->gate->delays_solos =
+        !(shard->gate->word & GATE_BIT(GATE_SOLO)) || atomic_load(&shard->server->is_stopping);
+    return shard->gate->delays_solos;
+}
+
+void client_pause_allow_solos(struct shard *shard) {
+    shard->gate->delays_solos = false;
+}
+
+bool client_pause_delays_solos(const struct shard *shard) {
+    return shard->gate->delays_solos;
+}
+
 /* A hold or solo does not apply while a script is busy, because it must be possible to kill the script. While a shard
  * is stuck, it does not apply to AUTH and SHUTDOWN. */
 void client_pause_resume_held(struct shard *shard) {

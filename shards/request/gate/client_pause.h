@@ -45,6 +45,12 @@ enum client_pause_solo {
 /* After CLIENT_PAUSE_NO_SOLO, the caller has the postponed retries checked again. */
 void client_pause_set_solo(struct shard *shard, enum client_pause_solo solo);
 
+/* For writes that have passed the gate, and take several steps to send. Returns false if a solo has come first.
+ * Otherwise the shard grants none until client_pause_allow_solos. */
+bool client_pause_try_delay_solos(struct shard *shard);
+void client_pause_allow_solos(struct shard *shard);
+bool client_pause_delays_solos(const struct shard *shard);
+
 /* Resumes the connections that need not wait for a hold or a solo any more. Called once per iteration of the event loop
  * and of the busy loop, on the shard's own thread. */
 void client_pause_resume_held(struct shard *shard);

@@ -42,6 +42,7 @@ struct gate {
     bool (*is_moving)(const struct shard *shard, struct bytes key); /* see gate_pause_keys */
     bool has_aof;                                                   /* see gate_set_has_aof */
     bool is_solo_granted;                                           /* see client_pause_set_solo */
+    bool delays_solos;                                              /* see client_pause_try_delay_solos */
     bool has_retries_due;                                           /* see client_pause_recheck_retries */
 };
 

@@ -16,9 +16,11 @@ SHARDS = 4
 NOTHING_IS_SLOW = {"client-turn-us": 100_000, "move-clients": "no"}
 LIBRARY = """#!lua name=pipelines
 redis.register_function('call', function(keys, args) return redis.call(unpack(args)) end)
+redis.register_function('loop', function() while true do end end)
 redis.register_function('count', function(keys, args) redis.call('SINTERCARD', 2, keys[1], keys[1]) return redis.call('INCR', keys[2]) end)"""
 KEY, OTHER, LIST = (keys_of(shard, SHARDS)[0] for shard in (1, 2, 3))
 INCR = ("INCR", KEY)
+PUBLISH = ("FCALL", "call", 0, "PUBLISH", "channel", "message")
 TRANSACTIONS = {
     "function": [("FCALL", "call", 1, KEY, "GET", KEY)],
     "function on another shard": [("FCALL", "call", 1, OTHER, "INCR", OTHER)],
@@ -208,6 +210,36 @@ def test_a_slow_pipeline_is_cut(new_server, divider):
     assert [client.reply() for _ in commands][::2 if divider else 1] == list(range(1, 41))
     assert counts(client) == ((0, 1) if divider else (1, 0))
     assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
+
+
+def test_a_killed_script_does_not_run_again_in_a_solo(new_server):
+    server, client, neighbour = start(new_server, {"busy-reply-threshold": 20})
+    server.client().send("BLPOP", OTHER, 0)
+    wait_until(lambda: info_dict(client("INFO", "clients"))["blocked_clients"] == "1")
+    client.send_raw(encode("RPUSH", OTHER, "job") + encode("FCALL", "loop", 0) + encode("LLEN", OTHER))
+    wait_until(lambda: neighbour("FUNCTION", "KILL") == "OK")
+    pushed, error, left = (client.reply() for _ in range(3))
+    assert (pushed, left) == (1, 0) and error.startswith("ERR Script killed by user")
+    assert counts(client) == (0, 1)
+
+
+@pytest.mark.parametrize("commands", [[PUBLISH], [("MULTI",), PUBLISH, ("EXEC",)]], ids=["alone", "in multi"])
+def test_the_message_of_a_function_follows_the_events_of_its_pipeline(new_server, commands):
+    _, client, subscriber = start(new_server, {"notify-keyspace-events": "K$"})
+    subscriber("PSUBSCRIBE", "*")
+    client.pipeline(("GET", KEY), ("INFO", "nothing"), INCR, *commands)
+    assert [subscriber.reply()[-1] for _ in range(2)] == [b"incrby", b"message"]
+
+
+def test_no_write_of_the_primary_gets_into_a_solo(new_server):
+    server, writer, _ = start(new_server, {"repl-diskless-sync-delay": 0})
+    reader = new_server(shards=SHARDS, args=NOTHING_IS_SLOW | {"replicaof": ["127.0.0.1", server.port]}).client()
+    assert writer("WAIT", 1, 25_000) == 1
+    for _ in range(200):
+        writer.send_raw(encode(*INCR) + encode("INCR", OTHER) + encode("RPUSH", LIST, 0))
+        reader.send_raw(encode("GET", KEY) + encode("SCAN", 0) * 3 + encode("GET", KEY))
+        first, *_, last = (reader.reply() for _ in range(5))
+        assert first == last
 
 
 def test_functions_on_several_slots_of_a_cluster_need_no_solo(new_server):
