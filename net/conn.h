@@ -56,7 +56,7 @@ struct conn_request {
 
 /* Pipelined commands are parsed a *window* at a time, so that the host can prefetch their keys before running them.
  * These are the most commands per window, arguments per window, and arguments of a command that is stored in it. */
-enum { CONN_WINDOW = 32, CONN_WINDOW_ARGS = 256, CONN_WINDOW_ARGC_MAX = 32 };
+enum { CONN_WINDOW = 32, CONN_WINDOW_ARGS = 288, CONN_WINDOW_ARGC_MAX = 32 };
 
 enum { CONN_LARGE_REQUEST_BYTES = 100000 };
 

@@ -110,7 +110,8 @@ ATTR_NOINLINE static size_t conn_parse_fast(struct conn_window *w, struct bytes 
     struct bytes *args = &w->args[w->arg_count];
     const char *end = data.ptr + data.len;
     size_t left = data.len - at;
-    while (conn_window_has_room(w, r, args)) {
+    int room = (CONN_WINDOW_ARGS - w->arg_count) / RESP_PARSE_FAST_ARGS_MAX;
+    for (room = MIN_OF(room, CONN_WINDOW - w->count); room > 0; room--) {
         size_t used;
         int argc = resp_parse_fast(bytes_of(end - left, left), args, &used);
         if (argc == 0)
