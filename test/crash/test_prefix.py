@@ -84,7 +84,7 @@ def send_behind_a_stalled_owner(server, coordinator, later, is_one_read, witness
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize(("coordinator", "later", "is_one_read"), [
     (0, "one key", True), (0, "one key", False), (2, "one key", False), (0, "split", False), (0, "lent keys", True),
-    (0, "borrowed keys", True)])
+    (0, "borrowed keys", False)])
 def test_a_crash_keeps_a_prefix_of_a_pipeline(new_server, coordinator, later, is_one_read):
     server = new_server(shards=SHARDS, args=AOF | stall.ARGS)
     assert server.client()("SET", EARLY, 1) == "OK"
