@@ -187,9 +187,6 @@ struct engine_ops {
     /* True if the command may add `bytes`, for which it has allocated `allocated_bytes` so far. Commands on other
      * shards then cannot take the same memory. If the callback is NULL, there is no limit. */
     bool (*claim_bytes)(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes);
-    /* Records that a key's first TTL would add `bytes`. Returns how much such TTLs have added before, since the limit
-     * was reached. May be NULL. */
-    uint64_t (*note_expire)(void *ctx, int db, uint64_t bytes);
     /* Called from time to time during a long command (exec_check_in). Returns false if the command has been killed. If
      * the callback is NULL, commands are never killed. */
     bool (*on_check_in)(void *ctx, struct exec *x, bool may_stop);

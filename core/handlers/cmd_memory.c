@@ -14,7 +14,6 @@
  *     if it has yet to build its index. Pending messages can still be read, and so can new ones with NOACK;
  *   - SMOVE that creates a set or needs a larger encoding, MOVE, and RENAME to a longer name that the replaced key
  *     does not make up for (but see CMD_MEMORY_SHORT_NAME_BYTES);
- *   - the first TTL of a field or member, and under noeviction that of a key. Changing a TTL still works;
  *   - JSON arithmetic that lengthens a number, and TS.DEL that would make a chunk grow.
  *
  * VSETATTR, TS.CREATERULE, a stream's first XCFGSET and JSON arithmetic on several numbers get no overdraft,
@@ -27,15 +26,14 @@
  * evicted, they may together add up to maxmemory before eviction has caught up. A request that stops all shards
  * claims nothing in advance, so it can take the same free memory as another command.
  *
- * A key's first TTL takes 8 to 10 bytes, or more if the key then needs the next size of allocation. That weighs most on
- * tiny values, so TTLs that are meant to make room under noeviction should go to large keys first. Their own overdraft
- * counts from the moment at which the server became full, or maxmemory last changed.
+ * Setting a TTL is never refused, because it is a way to drain a full server. It adds a bounded amount, once for each
+ * key, field or member: 8 to 16 bytes, and for a hash its own copy of the names that it has shared.
  *
  * Like a request that stops all shards, a JSON command that appends to or inserts into several values claims nothing.
- * Without any overdraft left, a TTL in the past can still be set, and TS.DEL can delete the oldest or newest samples.
- * MOVE needs the overdraft for a place in the other database, where a shard's first key also costs a table. The
- * overdraft does not help the workers of BullMQ, Celery and RQ, which write before they take a job: they stop until the
- * limit is raised. A probe fails where the operating system refuses memory, as under `ulimit -v`. */
+ * Without any overdraft left, TS.DEL can still delete the oldest or newest samples. MOVE needs the overdraft for a
+ * place in the other database, where a shard's first key also costs a table. The overdraft does not help the workers of
+ * BullMQ, Celery and RQ, which write before they take a job: they stop until the limit is raised. A probe fails where
+ * the operating system refuses memory, as under `ulimit -v`. */
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"
@@ -113,19 +111,6 @@ uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {
 
 bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
     return cmd_require(x, bytes == 0 || bytes <= cmd_memory_room_with_overdraft(x), REPLY_ERR_OOM);
-}
-
-/* Under any other policy, the key can be evicted once it has a TTL. */
-bool cmd_memory_may_expire(const struct key_view *kv) {
-    const struct engine *engine = kv->x->engine;
-    if (entry_has_expire(kv->entry) || databases_rules(engine, kv->db)->policy != EVICT_NOEVICTION ||
-        databases_limit_bytes(engine, kv->db) == 0 || engine->ops.note_expire == NULL)
-        return true;
-    size_t size = entry_size(kv->entry);
-    uint64_t bytes = entry_block_bytes(size + sizeof(int64_t)) - entry_block_bytes(size);
-    return engine->ops.note_expire(engine->ops.ctx, kv->db, bytes) <=
-               cmd_memory_overdraft_bytes(engine, kv->db) ||
-           cmd_memory_may_overdraw(kv->x, bytes);
 }
 
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {

@@ -4,9 +4,9 @@
  * as much as the client has sent. But `SETRANGE k 500000000 x` allocates 500 MB, and SUNIONSTORE can double the data.
  * The handlers of such commands check the size that they are about to allocate.
  *
- *   may_resize, may_store                does a new value fit into maxmemory?
- *   may_grow, may_overdraw, may_expire   may a command that also runs on a full server add memory?
- *   probe                                can the allocator provide the memory at all?
+ *   may_resize, may_store    does a new value fit into maxmemory?
+ *   may_grow, may_overdraw   may a command that also runs on a full server add memory?
+ *   probe                    can the allocator provide the memory at all?
  *
  * In a transaction or script, the host allows somewhat more (shards/execute/txn/nested_memory.h).
  *
@@ -52,11 +52,6 @@ uint64_t cmd_memory_room_with_overdraft(const struct exec *x);
 
 /* Like cmd_memory_may_grow, for work that may use the overdraft (cmd_memory_room_with_overdraft). */
 bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
-
-/* Like cmd_memory_may_overdraw, for what a TTL adds to an existing key. Here only other TTLs use up the overdraft,
- * however far the server is over its limit. The EXPIRE that follows an accepted INCR therefore succeeds. Otherwise the
- * counter of a rate limiter could last forever. */
-bool cmd_memory_may_expire(const struct key_view *kv) ATTR_MUST_USE;
 
 /* A server whose overdraft is used up still accepts a new name of up to this length, if the name is small compared with
  * the value that it belongs to. */

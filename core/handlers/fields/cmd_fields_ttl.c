@@ -15,41 +15,19 @@
 #include "core/handlers/fields/cmd_fields_ttl.h"
 
 #include "core/exec/command_counters.h"
-#include "core/handlers/cmd_memory.h"
 
 enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
 enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
 
 /* ---- setting TTLs ---- */
 
-enum {
-    FIELD_TTL_BYTES = 16, /* about what a TTL adds to a field */
-    FIELD_MARK_BYTES = 2, /* what a listpack with TTLs needs for a field that has none */
-};
+enum { FIELD_MARK_BYTES = 2 }; /* what a listpack with TTLs needs for a field that has none */
 
-/* Estimates what the TTL encoding adds to a value, including the copy of shared names. */
+/* Estimates what the TTL encoding adds to a hash, including the copy of shared names. */
 static uint64_t ttl_encoding_bytes(const struct entry *e) {
-    if (entry_type(e) == VALUE_SET)
-        return set_ttl_encoding_bytes(set_of(e));
     return hash_has_ttls(e) || hash_is_table(e)
                ? 0
                : hash_shared_name_bytes(e) + hash_count(e) * FIELD_MARK_BYTES;
-}
-
-bool cmd_fields_ttl_check_room(struct key_view *kv, int64_t expire_ms, struct value_elements fields) {
-    if (kv->entry == NULL || expire_ms == HASH_NO_EXPIRE || expire_ms <= exec_now_ms(kv->x))
-        return true;
-    uint64_t bytes = ttl_encoding_bytes(kv->entry);
-    if (LIKELY(bytes + fields.count * FIELD_TTL_BYTES <= cmd_memory_room_with_overdraft(kv->x)))
-        return true;
-    struct hash_item item;
-    struct cmd_fields_batch batch;
-    cmd_fields_batch_begin(&batch, kv, CMD_FIELDS_READ, fields);
-    for (size_t i = 0; i < fields.count; i++) /* changing a TTL adds nothing */
-        if (cmd_fields_batch_peek(&batch, i, &item) && item.expire_ms == HASH_NO_EXPIRE)
-            bytes += FIELD_TTL_BYTES;
-    hash_batch_end(&batch.hash);
-    return cmd_memory_may_overdraw(kv->x, bytes);
 }
 
 void cmd_fields_ttl_update_begin(struct cmd_fields_ttl_update *update, struct key_view *kv, int64_t expire_ms,
@@ -129,8 +107,6 @@ static void update_fields(struct key_view *kv, int64_t expire_ms, uint32_t condi
     struct resp_out *out = kv->x->out;
     struct cmd_fields_ttl_update update;
     struct hash_item item;
-    if (!cmd_fields_ttl_check_room(kv, expire_ms, fields))
-        return;
     resp_array(out, fields.count);
     if (kv->entry == NULL) {
         for (size_t i = 0; i < fields.count; i++)

@@ -36,12 +36,6 @@ bool cmd_fields_args_parse(struct exec *x, const struct cmd_fields_grammar *gram
  * false after replying with an error. */
 bool cmd_fields_parse_time(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) ATTR_MUST_USE;
 
-/* Checks that there is memory for giving fields this expiry. Call it before replying. A TTL in the future gives a hash
- * a private copy of the field names that it shares (core/value/hash_names.h), which can multiply its size. All of this
- * may use the overdraft (cmd_memory.h). Returns false after replying with the OOM error. The key may be missing. */
-bool cmd_fields_ttl_check_room(struct key_view *kv, int64_t expire_ms,
-                               struct value_elements fields) ATTR_MUST_USE;
-
 /* Sets or removes the TTL of several fields of an open hash, with one effect and its events:
  *   cmd_fields_ttl_update_begin(&update, &kv, expire_ms, condition, fields);
  *   for each index: if (cmd_fields_batch_find(&update.batch, index, &item))

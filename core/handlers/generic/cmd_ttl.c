@@ -5,7 +5,6 @@
 #include "core/handlers/opts.h"
 
 #include "core/base/min_max.h"
-#include "core/handlers/cmd_memory.h"
 
 /* Evaluates NX, XX, GT and LT. A key without a TTL counts as having an infinite one. */
 static bool is_condition_met(uint32_t seen, int64_t old_ms, int64_t new_ms) {
@@ -48,19 +47,15 @@ static bool read_conditions(struct exec *x, uint32_t *seen_out) {
     return true;
 }
 
-/* Returns false after replying with an error. */
-static bool set_expire_time(struct key_view *kv, int64_t when_ms) {
+static void set_expire_time(struct key_view *kv, int64_t when_ms) {
     if (when_ms <= exec_now_ms(kv->x) && !exec_is_replay(kv->x)) {
         cmd_delete(kv);
-        return true;
+        return;
     }
-    if (!cmd_memory_may_expire(kv))
-        return false;
     when_ms = MAX_OF(when_ms, 0); /* -1 would mean no TTL */
     cmd_set_expire(kv, when_ms);
     cmd_effect_expire(kv, when_ms);
     exec_event(kv, EVENT_GENERIC, "expire");
-    return true;
 }
 
 /* Sets the expire time to base_ms + argv[2] * unit_ms. */
@@ -78,8 +73,8 @@ static void expire_from(struct exec *x, int64_t base_ms, int64_t unit_ms) {
         resp_int(x->out, 0);
         return;
     }
-    if (set_expire_time(&kv, when_ms))
-        resp_int(x->out, 1);
+    set_expire_time(&kv, when_ms);
+    resp_int(x->out, 1);
 }
 
 /* EXPIRE key seconds [NX | XX | GT | LT] */

@@ -33,8 +33,6 @@ void cmd_hgetex(struct exec *x) {
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_fields_args_parse(x, &grammar, &args))
         return;
     bool updates_ttl = args.seen != 0 && kv.entry != NULL;
-    if (updates_ttl && !cmd_fields_ttl_check_room(&kv, args.expire_ms, args.fields))
-        return;
     resp_array(x->out, args.fields.count);
     if (updates_ttl)
         cmd_fields_ttl_update_begin(&update, &kv, args.expire_ms, 0, args.fields);

@@ -12,7 +12,6 @@
  * SET with GET and a digest of the wrong length replies only with the error, where Redis sends two replies. */
 #include "core/base/keyhash.h"
 #include "core/exec/command_counters.h"
-#include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
 enum { DIGEST_HEX_BYTES = 16 };
@@ -233,8 +232,6 @@ void cmd_getex(struct exec *x) {
     if (!key_check_type(&kv, VALUE_STRING) || !opts_expire(x, &opts, &expire_ms))
         return;
     bool is_past = expire_ms != ENTRY_NO_EXPIRE && expire_ms <= exec_now_ms(x) && !exec_is_replay(x);
-    if (expire_ms != ENTRY_NO_EXPIRE && !is_past && !cmd_memory_may_expire(&kv))
-        return;
     cmd_reply_str(x, kv.entry);
     if (is_past) {
         cmd_delete(&kv);

@@ -12,7 +12,7 @@
  *
  * On a healthy primary both words are zero, and a question costs a few loads. Nothing is written.
  *
- * maxmemory is no reason, because asking about it evicts keys (eviction_admit). Permissions, redirections and busy
+ * maxmemory is no reason, because asking about it evicts keys (memory_limits_admit). Permissions, redirections and busy
  * scripts depend on the user, the slot or the shards of a request, and have their own checks.
  *
  * To add a reason, add its enumerator, its cells, and its promise in gate_promise_test.c. No caller needs to change.

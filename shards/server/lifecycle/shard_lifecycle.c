@@ -87,10 +87,6 @@ static bool shard_claim_bytes(void *ctx, int db, uint64_t bytes, uint64_t alloca
            bytes <= nested.bytes_min;
 }
 
-static uint64_t shard_note_expire(void *shard, int db, uint64_t bytes) {
-    return eviction_note_expire(memory_limits_of(shard, db), bytes);
-}
-
 static bool shard_is_other_shard(void *ctx) {
     const struct shard *shard = ctx;
     return !port_request_covers(shard->current, shard->index);
@@ -143,7 +139,6 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .may_replay_differ = shard_may_replay_differ,
         .room_bytes = shard_room_bytes,
         .claim_bytes = shard_claim_bytes,
-        .note_expire = shard_note_expire,
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,
         .may_call = shard_may_call,

@@ -338,19 +338,9 @@ static uint64_t eviction_note_fullness(struct eviction *eviction) {
     uint64_t before = atomic_load_explicit(lowest, memory_order_relaxed);
     if (before != 0 && total >= before)
         return total - before;
-    if (total != before) {
+    if (total != before)
         atomic_store_explicit(lowest, total, memory_order_relaxed);
-        atomic_store_explicit(&eviction->shared->expire_bytes, 0, memory_order_relaxed);
-    }
     return 0;
-}
-
-uint64_t eviction_note_expire(struct eviction *eviction, uint64_t bytes) {
-    uint64_t growth = eviction_note_fullness(eviction);
-    if (growth == 0)
-        return 0;
-    uint64_t before = atomic_fetch_add_explicit(&eviction->shared->expire_bytes, bytes, memory_order_relaxed);
-    return MIN_OF(before, growth); /* some of those TTLs were refused, or their keys are gone */
 }
 
 bool eviction_has_grown_while_full(struct eviction *eviction) {
@@ -544,16 +534,6 @@ bool eviction_free_memory(struct eviction *eviction) {
     eviction->is_unchanged = false; /* the other shards must see why this write is refused */
     eviction_publish_change(eviction);
     return !eviction_is_full(eviction);
-}
-
-bool eviction_admit(struct eviction *eviction) {
-    if (!eviction_free_memory(eviction))
-        return false;
-    /* Memory was not full for a moment, so the key of this write can get a TTL (cmd_memory_may_expire). */
-    if (eviction->rules->policy == EVICT_NOEVICTION &&
-        UNLIKELY(atomic_load_explicit(&eviction->shared->full_bytes, memory_order_relaxed) != 0))
-        atomic_store_explicit(&eviction->shared->full_bytes, 0, memory_order_relaxed);
-    return true;
 }
 
 bool eviction_needs_locked_keys(struct eviction *eviction) {

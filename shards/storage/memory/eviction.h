@@ -86,7 +86,6 @@ struct eviction_shared {
     alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
     /* The lowest total seen since the limit was reached or changed; 0: not full. Only a hint. */
     atomic_uint_fast64_t full_bytes;
-    atomic_uint_fast64_t expire_bytes; /* what first TTLs have asked for since full_bytes was set */
     atomic_uint offer_period; /* in which the sleeping shards were last asked for new offers. Only a hint. */
     alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_COLD]; /* I4 of ranking.c */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
@@ -187,10 +186,6 @@ void eviction_release_claim(struct eviction *eviction);
 /* True if the total is so far above the limit that writes must wait for eviction. */
 bool eviction_is_behind(struct eviction *eviction);
 
-/* Implements engine_ops.note_expire. Other growth does not count, because one client's buffers could then keep the keys
- * of all others from getting a TTL. */
-uint64_t eviction_note_expire(struct eviction *eviction, uint64_t bytes);
-
 /* True if the total has grown by a quarter of the limit, and at least 4 MiB, since the limit was reached. */
 bool eviction_has_grown_while_full(struct eviction *eviction);
 
@@ -212,9 +207,6 @@ void eviction_enforce(struct eviction *eviction);
 /* Starts eviction if memory is over the limit. Returns true if a command that needs memory may run, which is the case
  * if memory fits or some shard can evict. */
 bool eviction_free_memory(struct eviction *eviction);
-
-/* Like eviction_free_memory, for a new command of a client. */
-bool eviction_admit(struct eviction *eviction);
 
 /* True if no value may move to the cold store now, because a request is running or a blocked one is about to. It has
  * found its values in RAM, may hold no locks on them, and can no longer wait for them. */

@@ -376,10 +376,7 @@ bool memory_limits_may_add(struct shard *shard, int db) {
 }
 
 bool memory_limits_admit(struct shard *shard, int db, uint32_t flags, struct buf *error) {
-    if (LIKELY(!shard->limits->is_any_set) || !(flags & CMD_DENYOOM))
-        return true;
-    struct eviction *eviction = memory_limits_of(shard, db);
-    if ((eviction_is_of_server(eviction) || limits_make_room(shard)) && eviction_admit(eviction))
+    if (LIKELY(!shard->limits->is_any_set) || !(flags & CMD_DENYOOM) || memory_limits_may_add(shard, db))
         return true;
     buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
     return false;

@@ -516,12 +516,6 @@ OVERDRAWING = {
     "RENAME": (SETS, [("RENAME", f"s{i}", f"{i}{LONG}") for i in range(20)]),
     "RENAME to short names": (STRINGS, [("RENAME", i, f"{i:0128}") for i in range(5000)]),
     "MOVE": (STRINGS[:250], [("MOVE", i, i) for i in range(1, 250)]),
-    "EXPIRE": ([("MSET", *[word for i in range(at, at + 1000) for word in (i, 1)]) for at in range(0, 40000, 1000)],
-               [("EXPIRE", i, 1000) for i in range(40000)]),
-    "HEXPIRE": (HASHES, [("HEXPIRE", i, 1000, "FIELDS", 500, *FIELDS) for i in range(100)]),
-    "SEXPIRE": (SETS, [("SEXPIRE", f"s{i}", 1000, "MEMBERS", 1, 1) for i in range(200)]),
-    "HGETEX with shared names": ([("HSET", i, *[word for name in NAMES for word in (name, 1)]) for i in range(200)],
-                                 [("HGETEX", i, "EX", 1000, "FIELDS", 1, NAMES[0]) for i in range(200)]),
     "RENAME with rules": (["TS.CREATE t", *[line for i in range(20) for line in (f"TS.CREATE d{i}", f"TS.CREATERULE t d{i} AGGREGATION sum 1")]],
                           [("RENAME", "t", LONG)]),
     "TS.CREATERULE": ([("TS.CREATE", name) for name in (LONG, *range(20))], [("TS.CREATERULE", LONG, i, "AGGREGATION", "sum", 1) for i in range(20)]),
@@ -566,24 +560,29 @@ def test_a_server_far_over_its_limit_accepts_a_ttl_for_a_key(new_server):
     client = new_server(shards=1).client()
     run(client, [("SET", "large", bytes(MB)), "SET a 1 EX 100", "SET b 1", "SET c 1", "HSETEX h EX 100 FIELDS 1 f v", "HSET h g v",
                  "JSON.SET j $ 0", "XADD s * f v", "CONFIG SET maxmemory 1"])
-    for command in ["HGETEX h EX 100 FIELDS 1 g", "JSON.NUMINCRBY j $ 0.123", "XCFGSET s IDMP-MAXSIZE 5"]:
+    for command in ["JSON.NUMINCRBY j $ 0.123", "XCFGSET s IDMP-MAXSIZE 5"]:
         assert client.do(command).code == "OOM", command
     assert run(client, ["EXPIRE a 200", "HEXPIRE h 200 FIELDS 1 f", "EXPIRE c 0", "PERSIST a"]) == [1, [1], 1, 1]
-    assert run(client, ["EXPIRE b 100", "GETEX a EX 100"]) == [1, b"1"]
+    assert run(client, ["EXPIRE b 100", "GETEX a EX 100", "HGETEX h EX 100 FIELDS 1 g"]) == [1, b"1", [b"v"]]
 
 
-def test_a_key_that_fills_the_server_gets_its_ttl_after_others_have_used_up_the_reserve(new_server):
-    """With hz 1, the periodic check almost never sees the moment at which the server is below its limit."""
-    client = new_server(shards=1, args={"hz": 1}).client()
-    run(client, [("SET", "large", bytes(MB)), *OVERDRAWING["EXPIRE"][0]])
+FIRST_TTLS = {
+    "EXPIRE": ([("MSET", *[word for i in range(at, at + 1000) for word in (i, 1)]) for at in range(0, 40000, 1000)],
+               [("EXPIRE", i, 1000) for i in range(40000)]),
+    "HEXPIRE": (HASHES, [("HEXPIRE", i, 1000, "FIELDS", 500, *FIELDS) for i in range(100)]),
+    "SEXPIRE": (SETS, [("SEXPIRE", f"s{i}", 1000, "MEMBERS", 1, 1) for i in range(200)]),
+    "HGETEX with shared names": ([("HSET", i, *[word for name in NAMES for word in (name, 1)]) for i in range(200)],
+                                 [("HGETEX", i, "EX", 1000, "FIELDS", 1, NAMES[0]) for i in range(200)]),
+}
+
+
+@pytest.mark.parametrize("case", FIRST_TTLS)
+def test_a_full_server_accepts_every_ttl(new_server, case):
+    """As in Redis 8.12. Together they add more than the overdraft."""
+    client = new_server(shards=2).client()
+    run(client, FIRST_TTLS[case][0])
     limit(client, "noeviction", -1)
-    expires = OVERDRAWING["EXPIRE"][1]
-    send(client, expires[:30000])
-    replies = (client(*command) for command in expires[30000:])  # a periodic check may just have made room for some more
-    assert next(reply for reply in replies if reply != 1).code == "OOM"
-    overfill = ("EVAL", "while type(redis.pcall('RPUSH', 'list', string.rep('x', 1000))) == 'number' do end", 0)
-    assert client.pipeline("DEL large", "SET lock 1", overfill, "EXPIRE lock 100") == [1, "OK", None, 1]
-    assert info(client, "used_memory") > info(client, "maxmemory") + MB // 8
+    run(client, FIRST_TTLS[case][1])
 
 
 def test_the_buffers_of_another_client_do_not_keep_a_key_from_getting_its_ttl(new_server):
@@ -593,7 +592,7 @@ def test_the_buffers_of_another_client_do_not_keep_a_key_from_getting_its_ttl(ne
     run(client, [("SET", "large", bytes(MB)), "INCR first", *[("INCR", key) for key in keys]])
     limit(client, "noeviction", -1)
     other.pipeline("MULTI", *[("GET", bytes(MB))] * 2)
-    assert client("EXPIRE", "first", 100) == 1  # the server notices that it is full
+    assert client("EXPIRE", "first", 100) == 1
     other.pipeline(*[("GET", bytes(MB))] * 4)
     assert client.pipeline(*[("EXPIRE", key, 100) for key in keys]) == [1] * len(keys)
 
