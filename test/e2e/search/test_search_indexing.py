@@ -103,13 +103,13 @@ def test_released_writers_take_turns(new_server):
 def test_an_edit_is_held_while_a_query_waits(new_server, command, is_held):
     """Otherwise a stream of edits would keep the index behind, and the query would never be answered."""
     node = new_server(shards=1, args=ARGS | {"client-turn-us": 1})
-    reader, editor = node.client(), node.client()
+    writer, reader, editor = node.client(), node.client(), node.client()
     run(editor, CREATE, ("HSET", "doc:1", "t", "small"))
     assert count(reader) == 1
     write = ("EVAL", "local t = {} for i = 1, 40000 do t[i] = 'w' .. i end redis.call('HSET', 'doc:2', 't', table.concat(t, ' '))", 0)
     delay = [("INFO", "server")] * 6  # one iteration each: the query has begun, and the document needs many more
-    send_together(node, (reader, [write, ("FT.SEARCH", "idx", "w40000", "LIMIT", 0, 0)]), (editor, delay + [command]))
-    assert [reader.reply(), reader.reply()] == [None, [1]]
+    send_together(node, (writer, [write]), (reader, [("FT.SEARCH", "idx", "w40000", "LIMIT", 0, 0)]), (editor, delay + [command]))
+    assert [writer.reply(), reader.reply()] == [None, [1]]
     assert holds(reader) == is_held
 
 
