@@ -24,6 +24,7 @@
 #include "shards/frontend/route/route_stretch_txn.h"
 #include "shards/frontend/route/route_wait.h"
 #include "shards/frontend/route/solo.h"
+#include "shards/request/gate/gate_request.h"
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/request_keys.h"
@@ -65,16 +66,15 @@ struct stretch_search {
 
 /* ---- single commands ---- */
 
+/* Only what a solo holds can count. Anything else would run before a solo, and the rest of its pipeline after it. */
 static unsigned stretch_find_use(const struct command *command) {
-    if (command->scope == SCOPE_NODE)
+    if (command->scope == SCOPE_NODE || !gate_request_is_held_by_solo(command))
         return 0;
     if (route_is_push(command) || command->attempt == ATTEMPT_COUNTS_SUBSCRIBERS)
         return STRETCH_USES_CHANNELS;
     if (command->scope == SCOPE_CONN && !command_has(command, TRAIT_FINDS_KEYS))
         return 0;
-    bool uses_data = (command->flags & (CMD_READONLY | CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)) ||
-                     multi_action_of(command) == MULTI_WATCHES;
-    return uses_data ? STRETCH_USES_DATA : 0;
+    return STRETCH_USES_DATA;
 }
 
 static bool stretch_is_denied(const struct stretch_search *search, const struct conn_request *p) {

@@ -24,13 +24,23 @@
 /* The reasons that concern only some keys. */
 #define KEY_PAUSES (GATE_BIT(GATE_KEYS_MOVING) | GATE_BIT(GATE_SLOTS_MOVING))
 
+/* WATCH counts as a read, although Redis gives it no such flag. It is the only command of SCOPE_MULTI with keys. */
+static uint32_t find_row_flags(const struct command *command) {
+    bool watches = command->scope == SCOPE_MULTI && command->keyspec_count != 0;
+    return command->flags | (watches ? CMD_READONLY : 0);
+}
+
+bool gate_request_is_held_by_solo(const struct command *command) {
+    return gate__select(GATE_BIT(GATE_SOLO), GATE_FOR_COMMAND, find_row_flags(command), GATE_WAIT) != 0;
+}
+
 /* The flags by which the gate judges one command. A script has CMD_MAY_REPLICATE if its own flags let it write.
  * Otherwise it is a read, like EVAL_RO. */
 static uint32_t find_command_flags(struct shard *shard, const struct command *command,
                                    const struct bytes *argv) {
     if (shard->server->hooks->may_write(shard, command, argv))
         return command->flags | CMD_MAY_REPLICATE;
-    uint32_t flags = command->flags & ~(uint32_t)(CMD_MAY_REPLICATE | CMD_MAY_WRITE);
+    uint32_t flags = find_row_flags(command) & ~(uint32_t)(CMD_MAY_REPLICATE | CMD_MAY_WRITE);
     return command->flags & CMD_MAY_WRITE ? flags | CMD_READONLY : flags;
 }
 

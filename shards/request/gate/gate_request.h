@@ -22,6 +22,9 @@ struct gate_request {
     bool is_solo;                    /* the command belongs to its connection's solo */
 };
 
+/* True if the command uses keys or channels, and so waits during another client's solo. Needs no baton. */
+bool gate_request_is_held_by_solo(const struct command *command);
+
 /* Asks for a client's new command, as GATE_FOR_COMMAND or GATE_FOR_REDIRECT. Returns true after suspending the
  * connection, if the command must wait. The connection is resumed when the reason may have ended. */
 bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_caller caller,

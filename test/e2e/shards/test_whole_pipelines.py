@@ -129,6 +129,21 @@ def test_no_client_gets_in_after_watch(new_server):
     assert last == [first + 1] and counts(client) == (0, 0)
 
 
+@pytest.mark.parametrize("keys", [[KEY], [KEY, OTHER], [keys_of(0, SHARDS)[0]]], ids=["one owner", "two owners", "own shard"])
+def test_no_solo_gets_in_after_a_leading_watch(new_server, keys):
+    server, client, soloist = start(new_server, stall.ARGS)
+    observer = client_on(server, 0)
+    increment = ("INCR", keys[0])
+    commands = [("WATCH", *keys), ("GET", keys[0]), ("MULTI",), increment, ("EXEC",)]
+    with stall.stalled(server, 3):  # the solo closes the gate of shard 0, but cannot begin
+        soloist.send_raw(encode(*increment) + encode("SCAN", 0) + encode(*increment))
+        stall.settle(observer)
+        client.send_raw(b"".join(encode(*command) for command in commands))
+        stall.settle(observer)
+    assert [client.reply() for _ in commands] == ["OK", b"2", "OK", "QUEUED", [3]]
+    assert counts(client) == (0, 1)
+
+
 @pytest.mark.parametrize("ending", [[("UNWATCH",)], [("MULTI",), ("DISCARD",)], [("MULTI",), ("NOTHING",), ("EXEC",)], [("MULTI",), ("EXEC", "x")]],
                          ids=["unwatch", "discard", "aborted", "rejected"])
 def test_no_watch_outlasts_the_command_that_ends_it(new_server, ending):
