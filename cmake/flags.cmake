@@ -15,12 +15,12 @@ set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 if(NOT CMAKE_BUILD_TYPE)
     set(CMAKE_BUILD_TYPE Debug CACHE STRING "Debug or Release" FORCE)
 endif()
-# -O1 in debug builds: the compiler's flow analysis, and therefore many warnings, needs an optimiser.
+# Debug builds optimise a little: the simulators need the speed, and many warnings need the compiler's flow analysis.
 # -g1 keeps the function names and line numbers that stack traces and profiles need. The locations of variables would make
 # the build a quarter slower. The preset `debugger` has them, and -DBASALT_EXTRA_FLAGS=-g adds them to any other.
 set(CMAKE_C_FLAGS_DEBUG "-O1 -g1")
-if(BASALT_SANITIZE MATCHES address)
-    # Optimising instrumented code is slow: -Og compiles it in two thirds of the time, and removes fewer of its checks.
+if(CMAKE_C_COMPILER_ID STREQUAL GNU)
+    # -Og compiles in two thirds of the time, runs about a fifth slower, and removes fewer of the sanitizers' checks.
     # At that level, gcc cannot inline the functions that xxHash otherwise forces inline.
     set(CMAKE_C_FLAGS_DEBUG "-Og -g1 -DXXH_NO_INLINE_HINTS=1")
 endif()

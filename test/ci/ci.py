@@ -114,7 +114,7 @@ def build_commands(preset, tier, target=None):
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', FUZZ_SECONDS)}"]}
-    flags = {"asan": tier.asan_flags, "tsan": tier.tsan_flags}.get(preset, "")
+    flags = {"dev": tier.dev_flags, "asan": tier.asan_flags, "tsan": tier.tsan_flags}.get(preset, "")
     target = target or {"dev": tier.dev_target, "release": tier.release_target, "tsan": "stress-programs",
                         "asan": " ".join(["basalt-server", *(f"{label}-programs" for label in tier.asan_labels.split("|"))]),
                         }.get(preset, "all")
@@ -674,6 +674,7 @@ class Tier:
 
     stages: tuple = tuple(CI_STAGES)
     dev_target: str = "native"  # the asan stage has the other unit tests: cmake/tests.cmake
+    dev_flags: str = ""
     dev_labels: str = "unit-native|sim|stress"
     dev_share: str = "0.15"  # of the unit tests' repetitions and the simulators' seeds: test/unit/seed.h
     release_target: str = "basalt-server"
@@ -702,7 +703,7 @@ TIERS = {
                   e2e_marks="not slow and not long_tier and not long_tools"),
     "ci": Tier(),
     # The matrix stages replace e2e.
-    "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all",
+    "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all", dev_flags="-O1",
                  dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_flags="",
                  asan_labels="unit|sim|corpus", asan_share="1", asan_quarantine_mb=256, asan_marks="not long_tools",
                  asan_unit_use_after_return=True, asan_matrix=0, e2e_matrix=0, e2e_marks="not long_tools", format_arguments=(),
