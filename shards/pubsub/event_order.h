@@ -77,11 +77,6 @@ void event_order_release(struct shard *shard, struct event_hold *hold);
 /* At shutdown: runs the event loop until no event is queued. */
 void event_order_drain(struct shard *shard);
 
-/* True if an event waits for its turn on this shard. */
-static inline bool event_order_has_queued(const struct event_order *order) {
-    return order->writers.count != 0;
-}
-
 /* True if some client may receive keyspace events. */
 bool event_order_is_observed(const struct shard *shard);
 

@@ -90,12 +90,6 @@ void pubsub_unsubscribe_all(struct conn *conn);
  * and sends `sunsubscribe` to the clients. */
 void pubsub_drop_foreign_channels(struct shard *shard);
 
-/* The kind of topic that a command of the SUBSCRIBE family names. */
-enum topic_kind pubsub_topic_kind(const struct command *command);
-
-/* Returns the bit 1 << TOPIC_CHANNELS if the command leaves all its channels, and likewise for patterns. */
-unsigned pubsub_find_left_kinds(const struct command *command, int argc);
-
 /* The kind of channel that PUBLISH or SPUBLISH addresses. */
 static inline enum topic_kind pubsub_kind(const struct command *command) {
     return command_has(command, TRAIT_SHARD_CHANNELS) ? TOPIC_SHARD_CHANNELS : TOPIC_CHANNELS;

@@ -81,14 +81,11 @@ static unsigned audience_kinds_of_queue(const struct conn *conn) {
 }
 
 /* Returns the window's first command that arrived after the connection's last wait began, or NULL. */
-static struct conn_request *audience_find_uncleared(const struct shard *shard, const struct conn *conn,
-                                                    struct conn_window *window) {
-    struct intake_conn *c = shard_conn_of(conn)->intake;
+static struct conn_request *audience_find_uncleared(const struct conn *conn, struct conn_window *window) {
+    const struct intake_conn *c = shard_conn_of(conn)->intake;
     const struct conn_input *input = &conn->input;
     if (c == NULL)
         return window->requests;
-    if (intake_wait_is_outdated(shard, c) && window->pipeline != NULL)
-        intake_wait_repeat(shard, c, conn_input_offset_after(conn, window->requests));
     if (c->cleared_bytes == conn->activity.net_in_bytes)
         return NULL;
     if (input->query.len == 0) /* the window is in the receive buffer */
@@ -118,7 +115,7 @@ const struct conn_request *audience_check_window(struct shard *shard, struct con
     struct conn_request *first = NULL;
     if (audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_ANNOUNCES | AUDIENCE_EXEC))) {
         shard_conn_of(conn)->route.looks_ahead = true;
-        first = audience_find_uncleared(shard, conn, window);
+        first = audience_find_uncleared(conn, window);
     }
     if (first != NULL && intake_wait_try_clear(shard, conn, announces ? INTAKE_ANNOUNCER : INTAKE_OTHER))
         first = NULL;

@@ -52,7 +52,6 @@
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/audience.h"
-#include "shards/frontend/route/event_topics.h"
 #include "shards/frontend/route/route_inspect.h"
 #include "shards/frontend/route/route_scan.h"
 #include "shards/frontend/route/route_stretch.h"
@@ -532,7 +531,7 @@ static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const st
         .queue = multi_executed(conn, command),
         .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0,
         .ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command),
-        .is_solo = solo_includes(conn, parsed) || event_topics_may_change(shard, conn, parsed),
+        .is_solo = solo_includes(conn, parsed),
     };
     return gate_request_postpone(shard, conn, GATE_FOR_COMMAND, &request);
 }

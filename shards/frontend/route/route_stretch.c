@@ -18,7 +18,6 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/audience.h"
-#include "shards/frontend/route/event_topics.h"
 #include "shards/frontend/route/pipeline_reader.h"
 #include "shards/frontend/route/prefetch.h"
 #include "shards/frontend/route/route.h"
@@ -38,7 +37,7 @@ enum { STRETCH_TRIAL_COMMANDS = 256 }; /* see route_stretch_look_ahead */
 
 /* What a command, or an EXEC with its commands, means to its pipeline. */
 enum stretch_trait {
-    STRETCH_USES_DATA = 1 << 0,     /* it uses keys, publishes, or names an event topic */
+    STRETCH_USES_DATA = 1 << 0,     /* it uses keys, or publishes */
     STRETCH_USES_CHANNELS = 1 << 1, /* it subscribes or counts subscribers, which matters only beside data */
     STRETCH_IS_LATE = 1 << 2,       /* it may take its place after those of the commands before it */
     STRETCH_HOLDS_LATER = 1 << 3,   /* the commands after it wait for it */
@@ -105,8 +104,7 @@ static bool stretch_may_retry(const struct stretch_search *search, const struct 
 /* The traits that a command has inside and outside MULTI. */
 static unsigned stretch_find_traits(const struct stretch_search *search, const struct conn_request *p) {
     const struct command *command = p->command;
-    unsigned traits =
-        event_topics_are_named(search->shard, p) ? STRETCH_USES_DATA : stretch_find_use(command);
+    unsigned traits = stretch_find_use(command);
     if (command_is_ordered(command) || definitions_takes(search->conn, command) ||
         stretch_may_retry(search, p))
         return traits | STRETCH_IS_LATE | STRETCH_HOLDS_LATER;
@@ -326,8 +324,8 @@ bool route_stretch_refuses(const struct conn *conn, const struct conn_request *p
     return true;
 }
 
-static bool stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
-                             const struct request *request) {
+bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
+                            const struct request *request) {
     if (solo_includes(conn, parsed))
         return solo_postpone(shard, conn);
     /* A window of simple commands comes here only if memory is short. */
@@ -336,12 +334,4 @@ static bool stretch_postpone(struct shard *shard, struct conn *conn, const struc
         stretch_find(shard, conn, parsed);
     return UNLIKELY(shard_conn_of(conn)->route.stretch.last_offset != 0) &&
            stretch_begin(shard, conn, parsed, request);
-}
-
-bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
-                            const struct request *request) {
-    if (stretch_postpone(shard, conn, parsed, request))
-        return true;
-    return UNLIKELY(shard->engine.ops.on_event != NULL) && event_topics_may_change(shard, conn, parsed) &&
-           !busy_is_any(shard->server) && solo_postpone_for_events(shard, conn, parsed);
 }

@@ -28,8 +28,7 @@
 unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsigned needs);
 
 /* Call for an admitted command that is about to be routed as `request`. Returns true if it must stay in the input,
- * because it begins a stretch or changes event topics (event_topics.h). The connection is resumed when its turn has
- * come, or the stretch has run. */
+ * because it begins a stretch. The connection is resumed when its turn has come, or the stretch has run. */
 bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct request *request);
 

@@ -8,28 +8,20 @@
  *   I2  A shard grants only with an empty outbox. The last grant's message thus follows every command that any shard
  *       has routed before it closed its gate (delivery.h).
  *   I3  The coordinator alone uses the connection, and holds an in_flight reference until all shards have let go.
- *   I4  Between two solos, each waiting client has one turn.
- *   I5  A solo does not end while its barrier is under way. */
+ *   I4  Between two solos, each waiting client has one turn. */
 #include "shards/frontend/route/solo.h"
 
 #include "core/base/mem.h"
 #include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
-#include "shards/pubsub/event_order.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/request/waiting/intake_wait.h"
-#include "shards/runtime/barrier.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
-
-/* The first barrier collects the events and replies of the earlier commands. A queued event then needs two more round
- * trips at most (event_order.c), unless it follows a slow command, which may be cut from its pipeline anyway. */
-enum { SOLO_BARRIERS_MAX = 4 };
 
 /* The state of a solo on one shard. */
 struct solo_part {
@@ -48,13 +40,8 @@ struct solo {
     struct conn *conn;
     struct shard_conn_stretch stretch;
     uint64_t granted_ticks; /* with is_running */
-    bool is_running;        /* all shards have granted, and no barrier is under way */
+    bool is_running;        /* all shards have granted */
     bool is_ending;
-
-    /* The coordinator's too, for solo_postpone_for_events. */
-    bool has_barrier;       /* one is under way */
-    unsigned barrier_count; /* constant once the solo is ending, so that all shards may read it */
-    uint64_t uncut_offset;  /* the input offset after the last command that has gone on; 0: none has */
 
     struct solo_part parts[];
 };
@@ -112,8 +99,6 @@ static void solo_on_release(struct shard *shard, struct callback *release) {
     struct solo *solo = part->solo;
     if (part == solo_first_part(shard)) /* I1 */
         solo_open_gate(shard);
-    if (solo->barrier_count != 0)
-        intake_wait_outdate(shard);
     link_remove(&part->link);
     if (solo_count_down(shard, &solo->unreleased))
         shard_send(shard, solo->coordinator, &solo->released);
@@ -126,7 +111,8 @@ static bool solo_is_wanted(const struct solo *solo) {
     return shard_conn_of(solo->conn)->solo == solo;
 }
 
-static void solo_resume(struct shard *shard, struct solo *solo) {
+static void solo_on_granted(struct shard *shard, struct message *message) {
+    struct solo *solo = CONTAINER_OF(message, struct solo, granted);
     solo->is_running = true;
     solo->granted_ticks = cycles_now();
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
@@ -137,10 +123,6 @@ static void solo_resume(struct shard *shard, struct solo *solo) {
     conn_resume_soon(solo->conn);
 }
 
-static void solo_on_granted(struct shard *shard, struct message *message) {
-    solo_resume(shard, CONTAINER_OF(message, struct solo, granted));
-}
-
 static void solo_on_released([[maybe_unused]] struct shard *shard, struct message *message) {
     struct solo *solo = CONTAINER_OF(message, struct solo, released);
     conn_release(solo->conn, 1); /* I3 */
@@ -148,6 +130,7 @@ static void solo_on_released([[maybe_unused]] struct shard *shard, struct messag
 }
 
 void solo_begin(struct shard *shard, struct conn *conn, const struct shard_conn_stretch *stretch) {
+    dcheck(shard_conn_of(conn)->solo == NULL);
     unsigned count = shard->server->shard_count;
     struct solo *solo = mem_zalloc_uncounted(sizeof *solo + count * sizeof *solo->parts);
     solo->coordinator = shard->index;
@@ -184,22 +167,16 @@ bool solo_postpone(const struct shard *shard, struct conn *conn) {
     return true;
 }
 
-/* True if the connection's last command holds up the later ones, and has not replied. */
-static bool solo_awaits_reply(const struct conn *conn) {
-    return conn_is_before_wait_position(conn) &&
-           !reply_order_is_filled(&conn->order, conn->wait_position - 1);
-}
-
 /* True if the last command has its place in the serial order. */
 static bool solo_is_complete(const struct solo *solo) {
     const struct conn *conn = solo->conn;
     return conn_input_offset(conn) >= solo->stretch.last_offset &&
-           (!solo->stretch.is_last_late || !solo_awaits_reply(conn));
+           (!solo->stretch.is_last_late || !conn_is_before_wait_position(conn) ||
+            reply_order_is_filled(&conn->order, conn->wait_position - 1));
 }
 
 static bool solo_is_slow(const struct shard *shard, const struct solo *solo) {
-    if (!solo->is_running ||
-        (conn_input_offset(solo->conn) == solo->uncut_offset && solo_awaits_reply(solo->conn)))
+    if (!solo->is_running)
         return false;
     return turn_is_overlong(shard, cycles_now() - solo->granted_ticks) ||
            (!solo->stretch.has_few_commands && turn_has_proved_slow(shard, &shard_conn_of(solo->conn)->turn));
@@ -207,53 +184,8 @@ static bool solo_is_slow(const struct shard *shard, const struct solo *solo) {
 
 static bool solo_is_over(const struct shard *shard, const struct solo *solo) {
     const struct conn *conn = solo->conn;
-    if (solo->has_barrier) /* I5 */
-        return false;
     return !solo_is_wanted(solo) || conn_is_closing(conn) || conn->blocked_client != NULL ||
            conn->postponement != CONN_NOT_POSTPONED || solo_is_complete(solo) || solo_is_slow(shard, solo);
-}
-
-static void solo_send_barrier(struct shard *shard, struct solo *solo);
-
-static void solo_on_barrier(struct shard *shard, void *ctx) {
-    struct solo *solo = ctx;
-    solo->has_barrier = false;
-    if (event_order_has_queued(shard->event_order) && solo->barrier_count < SOLO_BARRIERS_MAX)
-        solo_send_barrier(shard, solo);
-    else
-        solo_resume(shard, solo);
-}
-
-static void solo_send_barrier(struct shard *shard, struct solo *solo) {
-    static const struct barrier_ops ops = {.on_done = solo_on_barrier, .passing = LOCK_PASS_TO_LIST};
-    solo->is_running = false;
-    solo->has_barrier = true;
-    solo->barrier_count++;
-    barrier_broadcast(shard, &ops, solo);
-}
-
-bool solo_postpone_for_events(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
-    if (!reply_order_is_idle(&conn->order)) {
-        conn->wait_position = conn->order.next;
-        return true;
-    }
-    struct solo *solo = shard_conn_of(conn)->solo;
-    uint64_t offset = conn_input_offset_after(conn, parsed);
-    /* Without the second condition, a series of such commands could never be cut. */
-    if (!solo_includes(conn, parsed) || (solo->uncut_offset != 0 && solo_is_slow(shard, solo))) {
-        struct shard_conn_stretch alone = {
-            .first_offset = offset, .last_offset = offset, .has_few_commands = true, .is_last_late = true};
-        solo_begin(shard, conn, &alone);
-        return true;
-    }
-    dcheck(solo->is_running);
-    if (solo->barrier_count == 0) {
-        solo_send_barrier(shard, solo);
-        conn_suspend(conn, SUSPEND_SOLOIST);
-        return true;
-    }
-    solo->uncut_offset = offset;
-    return false;
 }
 
 /* Step 3. */

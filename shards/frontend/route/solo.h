@@ -27,8 +27,8 @@ struct solo_queue {
         waiters_iteration; /* the iteration in which the clients run that have waited for the last solo */
 };
 
-/* Asks for a solo for the rest of a stretch, and suspends the connection. It must have no outstanding reply, and
- * gives up the solo that it may still have. */
+/* Asks for a solo for the rest of a stretch, and suspends the connection. It must have no solo and no outstanding
+ * reply. */
 void solo_begin(struct shard *shard, struct conn *conn, const struct shard_conn_stretch *stretch);
 
 /* True if the connection has a solo, which may be waiting, and this command of the current window belongs to it. */
@@ -36,11 +36,6 @@ bool solo_includes(const struct conn *conn, const struct conn_request *parsed);
 
 /* For such a command: returns true after suspending the connection, if the solo has not been granted yet. */
 bool solo_postpone(const struct shard *shard, struct conn *conn);
-
-/* For a command that must not run between the keyspace events of another client. Returns true if it must stay in the
- * input. It goes on in a solo, which may be its own, once the events of all earlier commands have been delivered on
- * this shard. That solo does not prove slow before the command has replied. */
-bool solo_postpone_for_events(struct shard *shard, struct conn *conn, const struct conn_request *parsed);
 
 /* False if solo_run need not be called. Otherwise the shard must not sleep for long. */
 static inline bool solo_has_work(const struct shard *shard) {

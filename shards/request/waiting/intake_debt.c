@@ -138,7 +138,7 @@ static bool debt_is_paid(struct intake_conn *c) {
 /* True if the connection may be waiting for its client, for a replica or for an operator. */
 static bool debt_awaits_peer(const struct shard *shard, const struct conn *conn) {
     if (link_is_linked(&conn->paused_link))
-        return !conn->is_waiting_for_turn && shard_conn_of(conn)->solo == NULL;
+        return !conn->is_waiting_for_turn;
     return reply_order_is_idle(&conn->order) || cold_budget_is_stalled(conn) ||
            (reply_order_is_filled(&conn->order, conn->order.head) && shard->intake->awaits_replicas);
 }

@@ -34,9 +34,6 @@ struct intake_conn {
     enum intake_rank rank;  /* while wait_link is linked */
     uint64_t waiting_bytes; /* the input that the wait is for */
     uint64_t cleared_bytes; /* the input that has waited enough */
-    uint64_t generation;    /* intake_wait.generation before the last wait began */
-    uint64_t repeat_bytes;  /* the end of the last command that has had to wait again */
-    unsigned repeats;       /* how often it has */
 };
 
 /* The connection's state, which is allocated if necessary. */

@@ -11,8 +11,7 @@
 #include "shards/runtime/shard_loads.h"
 #include "shards/runtime/traffic_counters.h"
 
-enum { INTAKE_LOOKS_MAX = 3 };   /* bounds the wait while clients connect all the time */
-enum { INTAKE_REPEATS_MAX = 3 }; /* and while they subscribe all the time */
+enum { INTAKE_LOOKS_MAX = 3 }; /* bounds the wait while clients connect all the time */
 
 void intake_wait_init(struct intake_wait *wait) {
     for (int rank = 0; rank < INTAKE_RANKS; rank++) {
@@ -26,16 +25,11 @@ static bool intake_wait_is_waived(const struct server *server) {
     return busy_is_any(server) || atomic_load(&server->is_stopping);
 }
 
-/* True if a command must wait even for the input that the shard dispatches after it (intake_wait_outdate). */
-static bool intake_wait_is_unsure(const struct shard *shard) {
-    return shard->iteration < shard->intake_wait->unsure_until;
-}
-
 /* Adds a shard to those that the fence waits for, unless it has nothing to take in. */
 static void intake_wait_look_at(struct shard *shard, enum intake_rank rank, unsigned index) {
     struct shard *observed = shard->server->shards[index];
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
-    if (observed == shard && intake_is_up_to_date(shard) && !intake_wait_is_unsure(shard))
+    if (observed == shard && intake_is_up_to_date(shard))
         return;
     fence->passes[index] = intake_next_pass(observed);
     if (!intake_has_reached(observed, rank, fence->passes[index]))
@@ -81,8 +75,7 @@ static struct shard *intake_wait_find_behind(struct shard *shard, enum intake_ra
 bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_rank rank) {
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
     intake_debt_find(shard);
-    if (fence->begun_iteration == shard->iteration &&
-        (intake_has_debts(shard) || intake_wait_is_unsure(shard))) {
+    if (fence->begun_iteration == shard->iteration && intake_has_debts(shard)) {
         intake_wait_look_at(shard, rank, shard->index); /* a debt may be newer than the fence */
         fence->cleared_iteration = 0;
     }
@@ -95,18 +88,8 @@ bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_r
             return false;
         fence->cleared_iteration = shard->iteration;
     }
-    struct intake_conn *c = intake_conn_get(conn);
-    c->cleared_bytes = conn->activity.net_in_bytes;
-    c->generation = shard->intake_wait->generation;
+    intake_conn_get(conn)->cleared_bytes = conn->activity.net_in_bytes;
     return true;
-}
-
-void intake_wait_repeat(const struct shard *shard, struct intake_conn *c, uint64_t bytes) {
-    c->generation = shard->intake_wait->generation;
-    c->repeats = c->repeat_bytes == bytes ? c->repeats + 1 : 1;
-    c->repeat_bytes = bytes;
-    if (c->repeats <= INTAKE_REPEATS_MAX)
-        c->cleared_bytes = 0;
 }
 
 void intake_wait_join(struct shard *shard, struct intake_conn *c, enum intake_rank rank) {
@@ -120,9 +103,7 @@ void intake_wait_join(struct shard *shard, struct intake_conn *c, enum intake_ra
 }
 
 void intake_wait_suspend(struct shard *shard, struct conn *conn, enum intake_rank rank) {
-    struct intake_conn *c = intake_conn_get(conn);
-    c->generation = shard->intake_wait->generation;
-    intake_wait_join(shard, c, rank);
+    intake_wait_join(shard, intake_conn_get(conn), rank);
     shard->engine.counters[COUNTER_intake_waits]++;
     conn_suspend(conn, SUSPEND_INTAKE);
     conn->is_waiting_for_turn = true; /* the wait is as short, so the socket is not paused either */

@@ -31,9 +31,7 @@ struct intake_fence {
 
 /* One per shard. The fields are private. */
 struct intake_wait {
-    bool is_running;       /* some fence may be running */
-    uint64_t generation;   /* see intake_wait_outdate */
-    uint64_t unsure_until; /* before this iteration, input may be older than that change */
+    bool is_running; /* some fence may be running */
     struct intake_fence fences[INTAKE_RANKS];
 };
 
@@ -42,20 +40,6 @@ void intake_wait_init(struct intake_wait *wait);
 /* Clears all input that the connection has sent so far, if that needs no waiting. Otherwise returns false; call
  * intake_wait_suspend before routing a command of that input. */
 bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_rank rank);
-
-/* Call when a subscription has changed while this shard's clients were held back. Older input now follows that change,
- * so it must also follow the announcements that arrived between itself and the change. For the baton holder. */
-static inline void intake_wait_outdate(struct shard *shard) {
-    shard->intake_wait->generation++;
-    shard->intake_wait->unsure_until = shard->iteration + 3; /* the next poll may have begun already */
-}
-
-static inline bool intake_wait_is_outdated(const struct shard *shard, const struct intake_conn *c) {
-    return UNLIKELY(c->generation != shard->intake_wait->generation);
-}
-
-/* Makes outdated input wait again, but only a few times for one command. `bytes` is the end of the next command. */
-void intake_wait_repeat(const struct shard *shard, struct intake_conn *c, uint64_t bytes);
 
 /* Suspends the connection until its input is cleared. */
 void intake_wait_suspend(struct shard *shard, struct conn *conn, enum intake_rank rank);
