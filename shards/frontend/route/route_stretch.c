@@ -4,7 +4,7 @@
  * router needs its line here.
  *
  * Some commands are *boundaries*, which no stretch crosses. WAIT blocks in Redis too, and commands such as SAVE,
- * MIGRATE and VADD are slow by nature.
+ * MIGRATE, VADD and the searches of a cluster are slow by nature.
  *
  *   I1  Input is looked through once, however often its connection waits. The result is kept until more arrives.
  *   I2  A stretch that has been found stays as it is until it has begun, so a client that keeps sending gets on.
@@ -125,9 +125,16 @@ static unsigned stretch_find_queued_traits(const struct stretch_search *search,
     return traits | (holds_later ? STRETCH_HOLDS_LATER : 0);
 }
 
+/* True if the command may wait for other nodes. A solo would hold back the calls that they make in return. */
+static bool stretch_may_ask_nodes(const struct stretch_search *search, const struct command *command) {
+    return search->shard->slots != NULL &&
+           (command->group == GROUP_SEARCH || command_has(command, TRAIT_QUERIES_SHARDS));
+}
+
 static unsigned stretch_find_own_traits(const struct stretch_search *search, const struct conn_request *p) {
     const struct command *command = p->command;
     if ((command->flags & CMD_NO_MULTI) || route_is_migrate(search->conn, command) ||
+        stretch_may_ask_nodes(search, command) ||
         (command->scope == SCOPE_CONN && (command->flags & CMD_BLOCKING)))
         return STRETCH_IS_BOUNDARY;
     unsigned traits = stretch_find_traits(search, p);
