@@ -203,6 +203,11 @@ static void solo_end(struct shard *shard, struct solo *solo) {
     outbox_notify(shard);
 }
 
+bool solo_needs_polling(const struct shard *shard) {
+    const struct solo_part *part = solo_first_part(shard);
+    return !part->is_granted || (part->solo->coordinator == shard->index && part->solo->is_running);
+}
+
 void solo_run(struct shard *shard) {
     shard_assert_own_thread(shard);
     dcheck(shard_set_is_empty(&shard->outbox.filled)); /* I2 */

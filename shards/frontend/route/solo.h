@@ -37,10 +37,13 @@ bool solo_includes(const struct conn *conn, const struct conn_request *parsed);
 /* For such a command: returns true after suspending the connection, if the solo has not been granted yet. */
 bool solo_postpone(const struct shard *shard, struct conn *conn);
 
-/* False if solo_run need not be called. Otherwise the shard must not sleep for long. */
+/* False if solo_run need not be called. */
 static inline bool solo_has_work(const struct shard *shard) {
     return UNLIKELY(!link_is_empty(&shard->solos->parts));
 }
+
+/* With solo_has_work: true if solo_run must be called again soon, even if no message arrives. */
+bool solo_needs_polling(const struct shard *shard);
 
 /* Grants and ends solos. Call it once per iteration, when the outbox has been pushed. */
 void solo_run(struct shard *shard);

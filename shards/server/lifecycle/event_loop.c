@@ -160,10 +160,12 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     if (shard->aof)
         at_ns = MIN_OF(aof_next_ns(shard), at_ns);
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_FAILOVER) ||
-        conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard) || solo_has_work(shard) ||
-        intake_has_deadlines(shard) || !link_is_empty(&shard->wait_queue->due_txns))
+        conn_suspend_has_any(shard, SUSPEND_SCRIPT) || conn_move_has_work(shard) ||
+        (solo_has_work(shard) && solo_needs_polling(shard)) || intake_has_deadlines(shard) ||
+        !link_is_empty(&shard->wait_queue->due_txns))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
-    if (intake_wait_is_running(shard)) /* nobody wakes the shard when a script becomes busy */
+    /* Nobody wakes the shard when a script becomes busy. */
+    if (intake_wait_is_running(shard) || solo_has_work(shard))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_FENCED_NS, at_ns);
     at_ns = MIN_OF(replication_next_ns(shard), at_ns);
     return MIN_OF(at_ns - now_ns, EVENT_LOOP_SLEEP_NS_MAX);
