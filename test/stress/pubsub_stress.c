@@ -10,6 +10,7 @@
 #include <time.h>
 
 enum { PUBLISHERS = 2, SUBSCRIBERS = 3, CHURNERS = 3, RUN_MS = 1500, BURST = 20, RECEIVED_MAX = 4000 };
+enum { HANG_SECONDS = 30 }; /* the first message may wait for the other clients' backlog */
 
 struct run {
     struct embedded embedded;
@@ -197,6 +198,8 @@ static bool holds(const char *socket, const char *backend, const char *shards) {
                      &clients[i]);
     }
     nanosleep(&(struct timespec){RUN_MS / 1000, RUN_MS % 1000 * 1000000}, NULL);
+    for (int i = 0; i < HANG_SECONDS && atomic_load(&run.received) == 0; i++)
+        nanosleep(&(struct timespec){.tv_sec = 1}, NULL);
     atomic_store(&run.is_done, true);
     embedded_stop(&run.embedded);
     stress_join(&threads);
