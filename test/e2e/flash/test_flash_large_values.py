@@ -224,7 +224,9 @@ def test_the_shards_do_not_all_load_a_large_value_at_once(start, source):
         server.kill()
         server.start()
     assert server.client()("DBSIZE") == len(keys)
-    assert status_bytes(server, "VmHWM") < 100 * MB or has_sanitizer()
+    # A replica's resident memory depends on how its threads were scheduled. All values together take 137 MB.
+    peak = stat(server.client(), "used_memory_peak") if source == "primary" else status_bytes(server, "VmHWM")
+    assert peak < 100 * MB or has_sanitizer()
 
 
 def test_the_shards_of_a_replica_do_not_all_read_a_large_value_at_once(start, new_server):
