@@ -38,12 +38,11 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/memory_policy.h"
 #include "core/exec/databases.h"
 
 enum {
     UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
-    OVERDRAFT_DIVISOR = 32,         /* the overdraft is maxmemory divided by this */
-    OVERDRAFT_BYTES_MIN = 128 << 10,
     PROBE_BYTES_MIN = 1 << 20,
     PAYLOAD_COPIES = 3, /* the payload, its effect, and the buffer of the AOF or the replicas */
 };
@@ -101,7 +100,7 @@ bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
 }
 
 uint64_t cmd_memory_overdraft_bytes(const struct engine *engine, int db) {
-    return MAX_OF(databases_limit_bytes(engine, db) / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
+    return MAX_OF(databases_limit_bytes(engine, db) / MEMORY_MARGIN_DIVISOR, MEMORY_MARGIN_BYTES_MIN);
 }
 
 uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {

@@ -8,6 +8,7 @@
 #include "core/base/buf.h"
 #include "core/base/min_max.h"
 #include "core/base/shard_set.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/memory.h"
 #include "core/os/cgroup.h"
@@ -17,20 +18,18 @@
 #include <stdio.h>
 
 enum {
-    SIZING_PROCESS_BYTES = 16 << 20,        /* the program and its libraries */
-    SIZING_EMPTY_SHARD_BYTES = 256 << 10,   /* resident, at least */
-    SIZING_BUSY_SHARD_BYTES = 512 << 10,    /* resident, beyond used_memory */
-    SIZING_OVERHEAD_DIVISOR = 10,           /* fragmentation and buffers add this fraction of maxmemory */
-    SIZING_DATA_BYTES_PER_SHARD = 16 << 20, /* by default, so that the shards themselves add about 3 % */
+    SIZING_EMPTY_SHARD_BYTES = 256 << 10, /* resident, at least */
+    SIZING_BUSY_SHARD_BYTES = 512 << 10,  /* resident, beyond used_memory */
+    SIZING_DATA_BYTES_PER_SHARD = SIZING_BUSY_SHARD_BYTES * MEMORY_SHARDS_DIVISOR, /* by default */
 };
 
 uint64_t shard_sizing_overhead_bytes(unsigned shard_count) {
-    return SIZING_PROCESS_BYTES + (uint64_t)shard_count * SIZING_BUSY_SHARD_BYTES;
+    return MEMORY_PROCESS_BYTES + (uint64_t)shard_count * SIZING_BUSY_SHARD_BYTES;
 }
 
-/* The memory for data: maxmemory, or the three quarters of the cgroup's limit that the guides advise. */
+/* The memory for data: maxmemory, or what the guides advise for the cgroup's limit. */
 static uint64_t sizing_data_bytes(uint64_t maxmemory, uint64_t cgroup_bytes) {
-    return MIN_OF(maxmemory != 0 ? maxmemory : UINT64_MAX, cgroup_bytes / 4 * 3);
+    return MIN_OF(maxmemory != 0 ? maxmemory : UINT64_MAX, memory_policy_advised_bytes(cgroup_bytes));
 }
 
 static unsigned sizing_default_count_max(uint64_t maxmemory, uint64_t cgroup_bytes) {
@@ -81,7 +80,7 @@ void shard_sizing_explain(const struct cpu_plan *plan, const struct config *conf
                    SIZING_DATA_BYTES_PER_SHARD >> 20,
                    sizing_data_bytes(maxmemory, cgroup_bytes) == maxmemory
                        ? "maxmemory"
-                       : "three quarters of the container's or cgroup's memory limit",
+                       : "the maxmemory that suits the container's or cgroup's memory limit",
                    plan->usable);
     buf_printf(text, " (shards %d)", config_basalt(config)->shards);
 }
@@ -90,9 +89,10 @@ void shard_sizing_warn(unsigned shard_count, uint64_t maxmemory, uint64_t cgroup
     unsigned advised = sizing_default_count_max(maxmemory, cgroup_bytes);
     if (shard_count <= advised)
         return;
-    uint64_t data_bytes = maxmemory != 0 && maxmemory < cgroup_bytes ? maxmemory : cgroup_bytes / 4 * 3;
+    uint64_t data_bytes =
+        maxmemory != 0 && maxmemory < cgroup_bytes ? maxmemory : memory_policy_advised_bytes(cgroup_bytes);
     uint64_t needed =
-        data_bytes + data_bytes / SIZING_OVERHEAD_DIVISOR + shard_sizing_overhead_bytes(shard_count);
+        data_bytes + data_bytes / MEMORY_OVERHEAD_DIVISOR + shard_sizing_overhead_bytes(shard_count);
     uint64_t shard_bytes = (uint64_t)shard_count * SIZING_BUSY_SHARD_BYTES;
     if (needed > cgroup_bytes)
         buf_printf(
@@ -100,7 +100,7 @@ void shard_sizing_warn(unsigned shard_count, uint64_t maxmemory, uint64_t cgroup
             "%u shards are too many for the memory: with %" PRIu64 " MiB of data the server can take %" PRIu64
             " MiB, but the container or cgroup allows %" PRIu64 " MiB. Set shards to %u, or lower maxmemory.",
             shard_count, data_bytes >> 20, needed >> 20, cgroup_bytes >> 20, advised);
-    else if (shard_bytes > MAX_OF(data_bytes / 4, SIZING_PROCESS_BYTES / 2))
+    else if (shard_bytes > MAX_OF(data_bytes / 4, MEMORY_PROCESS_BYTES / 2))
         buf_printf(
             text,
             "%u shards are too many for the memory: they can take %" PRIu64

@@ -24,6 +24,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/memory.h"
 #include "shards/pubsub/pubsub.h"
@@ -38,8 +39,7 @@ enum {
     TRACKING_HELD_BYTES_MAX = 1 << 20,
     TRACKING_BATCH_KEYS = 32, /* a table changes by this much before the totals are updated */
     TRACKING_BATCH_BYTES = 8 << 10,
-    TRACKING_SHARE_MIN = 1000,      /* for a limit of fewer keys per shard, the totals are not exact enough */
-    TRACKING_MAXMEMORY_DIVISOR = 4, /* the tables may take a quarter of maxmemory */
+    TRACKING_SHARE_MIN = 1000, /* for a limit of fewer keys per shard, the totals are not exact enough */
     TRACKING_SHARE_BYTES_MIN = 64 << 10,
 };
 
@@ -274,7 +274,7 @@ static uint64_t tracking_excess_bytes(const struct shard *shard) {
         return 0;
     uint64_t total = atomic_load_explicit(&shard->server->tracking->total_bytes, memory_order_relaxed) -
                      shard->tracking->summed_bytes + own;
-    return total - MIN_OF(total, maxmemory / TRACKING_MAXMEMORY_DIVISOR);
+    return total - MIN_OF(total, maxmemory / MEMORY_CLIENTS_DIVISOR);
 }
 
 static void tracking_apply_read(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {

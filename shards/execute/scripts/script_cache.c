@@ -20,6 +20,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/scripts.h"
 #include "core/script/script_flags.h"
@@ -34,7 +35,6 @@ enum {
     CACHES_SMALL_BYTES = 2 << 20,
     CACHES_LIMIT_BYTES_MIN = 64 << 20,
     CACHES_LIMIT_BYTES_MAX = 512 << 20,
-    CACHES_MAXMEMORY_DIVISOR = 16,
 };
 
 void script_cache_init(struct script_cache *cache, struct script_store *store, struct script_vm *vm,
@@ -129,7 +129,7 @@ static void cache_sweep(struct script_cache *cache) {
 }
 
 static int64_t caches_bytes_max(const struct script_cache *cache) {
-    int64_t bytes = (int64_t)(config_memory(cache->engine->config)->maxmemory / CACHES_MAXMEMORY_DIVISOR);
+    int64_t bytes = (int64_t)(config_memory(cache->engine->config)->maxmemory / MEMORY_FEATURE_DIVISOR);
     return bytes == 0 ? CACHES_LIMIT_BYTES_MAX : CLAMP(bytes, CACHES_LIMIT_BYTES_MIN, CACHES_LIMIT_BYTES_MAX);
 }
 

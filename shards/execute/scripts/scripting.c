@@ -36,6 +36,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/config/config_locale.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/scripts.h"
 #include "core/config/version.h"
@@ -66,10 +67,9 @@
 
 enum {
     SCRIPTING_MEMORY_MIN = 1 << 20, /* a lower script-memory-limit counts as this */
-    /* By default the limit is maxmemory divided by SCRIPTING_MEMORY_DIVISOR, within these bounds. */
+    /* By default the limit is maxmemory divided by MEMORY_LUA_DIVISOR, within these bounds. */
     SCRIPTING_DEFAULT_MIN = 128 << 20,
     SCRIPTING_DEFAULT_MAX = 1 << 30,
-    SCRIPTING_MEMORY_DIVISOR = 4,
 };
 
 /* Without maxmemory, the default is its upper bound, 1 GiB. */
@@ -80,7 +80,7 @@ size_t scripting_memory_limit(const struct config *config) {
         return MAX_OF(bytes, SCRIPTING_MEMORY_MIN);
     if (maxmemory == 0)
         return SCRIPTING_DEFAULT_MAX;
-    return CLAMP(maxmemory / SCRIPTING_MEMORY_DIVISOR, SCRIPTING_DEFAULT_MIN, SCRIPTING_DEFAULT_MAX);
+    return CLAMP(maxmemory / MEMORY_LUA_DIVISOR, SCRIPTING_DEFAULT_MIN, SCRIPTING_DEFAULT_MAX);
 }
 
 /* The free memory beyond the default limit, which a run may use too. Loading a library may not: it must also load

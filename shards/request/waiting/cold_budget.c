@@ -58,6 +58,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
@@ -68,14 +69,11 @@
 #define COLD_NO_POSITION UINT64_MAX
 
 enum {
-    COLD_DIVISOR = 32, /* of maxmemory */
-    COLD_BYTES_MIN = 4 << 20,
-    COLD_DIVISOR_MIN = 4,    /* of a maxmemory that is too small for COLD_BYTES_MIN */
+    COLD_DIVISOR_MIN = 4,    /* of a maxmemory that is too small for MEMORY_COLD_BYTES_MIN */
     COLD_SMALL_DIVISOR = 32, /* of the budget */
     COLD_SMALL_BYTES_MAX = 128 << 10,
     COLD_ALLOWANCE_DIVISOR = 2, /* of the budget, for the allowances of all shards */
     COLD_SHARE_DIVISOR = 4,
-    COLD_COMMAND_DIVISOR = 2, /* of maxmemory */
     COLD_COMMAND_BYTES_MIN = 64 << 20,
     COLD_OPEN_FACTOR = 8, /* an open-ended request is expected to need this many times its first values */
     COLD_LEASE_MS = 10,   /* I1 */
@@ -137,7 +135,7 @@ static int64_t cold_part_of_memory(const struct shard *shard, unsigned divisor, 
 }
 
 static int64_t cold_limit_bytes(const struct shard *shard) {
-    return MIN_OF(cold_part_of_memory(shard, COLD_DIVISOR, COLD_BYTES_MIN),
+    return MIN_OF(cold_part_of_memory(shard, MEMORY_COLD_DIVISOR, MEMORY_COLD_BYTES_MIN),
                   cold_part_of_memory(shard, COLD_DIVISOR_MIN, COLD_SMALL_BYTES_MAX));
 }
 
@@ -168,7 +166,7 @@ static int64_t cold_share_bytes(const struct shard *shard) {
 }
 
 size_t cold_budget_command_bytes_max(const struct shard *shard) {
-    return (size_t)cold_part_of_memory(shard, COLD_COMMAND_DIVISOR, COLD_COMMAND_BYTES_MIN);
+    return (size_t)cold_part_of_memory(shard, MEMORY_COLD_REPLY_DIVISOR, COLD_COMMAND_BYTES_MIN);
 }
 
 static struct cold_pool *cold_pool_of(const struct shard *shard, const struct claim_group *group) {

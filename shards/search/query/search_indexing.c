@@ -22,6 +22,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/testing.h"
@@ -44,10 +45,8 @@
 
 enum {
     IMMEDIATE_ALLOWANCES = 4, /* the budget for changes that are indexed at once, without a task */
-    OVERDRAFT_DIVISOR = 32,   /* a scan may exceed maxmemory by this fraction, which makes it evict */
-    CEILING_DIVISOR = 4, /* a full server may be over the limit by this fraction after indexing its backlog */
-    DROPS_MAX = 64,      /* indexes dropped per tick */
-    CHECKS_MAX = 256,    /* indexes whose idle time is checked per tick */
+    DROPS_MAX = 64,           /* indexes dropped per tick */
+    CHECKS_MAX = 256,         /* indexes whose idle time is checked per tick */
     /* A document may add this many times its size to the indexes. Each distinct word takes over 100 bytes. */
     GROWTH_FACTOR = 32,
     GROWTH_BYTES_MIN = 16 << 10, /* a document may always add this much to an index, */
@@ -110,7 +109,7 @@ static bool may_roll_back(void *ctx) {
 static bool may_scan(void *ctx, bool is_loaded) {
     struct shard *shard = ctx;
     uint64_t limit = memory_limits_of(shard, 0)->limit_bytes;
-    uint64_t overdraft = limit / (is_loaded ? CEILING_DIVISOR : OVERDRAFT_DIVISOR);
+    uint64_t overdraft = limit / (is_loaded ? MEMORY_CEILING_DIVISOR : MEMORY_MARGIN_DIVISOR);
     return !eviction_has_limit(memory_limits_of(shard, 0)) ||
            eviction_total_bytes(memory_limits_of(shard, 0)) <= limit + overdraft;
 }
@@ -137,14 +136,14 @@ static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_co
     if (limit == 0)
         return SIZE_MAX;
     uint64_t total = eviction_total_bytes(memory_limits_of(shard, 0)),
-             ceiling = limit + limit / CEILING_DIVISOR;
+             ceiling = limit + limit / MEMORY_CEILING_DIVISOR;
     if (!eviction_has_limit(memory_limits_of(shard, 0)))
         limit = ceiling;
     else if (total > ceiling && !eviction_is_possible(memory_limits_of(shard, 0)))
         return GROWTH_BYTES_MIN;
     uint64_t room = eviction_room_bytes(memory_limits_of(shard, 0), 0),
              proportional = document_bytes * GROWTH_FACTOR;
-    uint64_t choices[] = {limit / OVERDRAFT_DIVISOR + (limit > total ? limit - total : 0),
+    uint64_t choices[] = {limit / MEMORY_MARGIN_DIVISOR + (limit > total ? limit - total : 0),
                           MIN_OF(proportional, room),
                           GROWTH_BYTES_MIN * MIN_OF(index_count, (size_t)GROWTH_INDEXES_MAX)};
     uint64_t most = 0;

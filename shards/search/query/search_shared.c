@@ -9,6 +9,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/search.h"
 #include "shards/runtime/server.h"
@@ -19,9 +20,9 @@
 /* A query's memory is counted in whole units, so that small queries never write the shared cache line. */
 enum { COUNTED_UNIT_BYTES = 256 * 1024 };
 
-/* Queries and cursors may use 1/MAXMEMORY_DIVISOR of maxmemory even on a full server. Anything more must be free
+/* Queries and cursors may use 1/MEMORY_FEATURE_DIVISOR of maxmemory even on a full server. Anything more must be free
  * memory: a result is a copy, and as a cursor it could otherwise evict all the keys that it has read. */
-enum { MAXMEMORY_DIVISOR = 16, FULL_GAP_DIVISOR = 256 };
+enum { FULL_GAP_DIVISOR = 256 };
 
 /* JavaScript and Lua hold integers of this size exactly. */
 enum { CURSOR_ID_BITS = 53 };
@@ -59,7 +60,8 @@ static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
     const struct server *server = shard->server;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory,
              bytes = used_bytes(server->search) + added_bytes;
-    return !eviction_has_limit(shard->eviction) || bytes <= limit / MAXMEMORY_DIVISOR + COUNTED_UNIT_BYTES ||
+    return !eviction_has_limit(shard->eviction) ||
+           bytes <= limit / MEMORY_FEATURE_DIVISOR + COUNTED_UNIT_BYTES ||
            total_with_queries(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
 
@@ -68,7 +70,8 @@ static uint64_t room_for_queries(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     if (!eviction_has_limit(shard->eviction))
         return UINT64_MAX;
-    uint64_t total = total_with_queries(shard), share = config_memory(config)->maxmemory / MAXMEMORY_DIVISOR;
+    uint64_t total = total_with_queries(shard),
+             share = config_memory(config)->maxmemory / MEMORY_FEATURE_DIVISOR;
     uint64_t free_bytes =
         config_memory(config)->maxmemory > total ? config_memory(config)->maxmemory - total : 0;
     return MAX_OF(free_bytes, share) + 2 * COUNTED_UNIT_BYTES;

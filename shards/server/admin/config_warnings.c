@@ -4,6 +4,7 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/config_id.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/flash.h"
@@ -26,8 +27,6 @@ enum {
     FLASH_RATIO_MAX = 32
 }; /* of flash-size to maxmemory; about there, the keys of 1 KiB values fill the RAM */
 enum { FLASH_SAVE_S_MIN = 3600 };
-enum { DB_LIMITS_SPARE_DIVISOR = 32 }; /* of maxmemory */
-
 struct setup {
     const struct config *config;
     unsigned shard_count;
@@ -50,13 +49,13 @@ static void check_maxmemory(const struct setup *setup, struct buf *text) {
                    " MiB, but maxmemory is %s, so the kernel "
                    "may kill the server as the data grows. Set maxmemory to about %" PRIu64 "mb.",
                    setup->cgroup_bytes >> 20, maxmemory ? "not below that" : "not set",
-                   setup->cgroup_bytes / 4 * 3 >> 20);
+                   memory_policy_advised_bytes(setup->cgroup_bytes) >> 20);
     else if (maxmemory >= setup->host_bytes)
         buf_printf(text,
                    "maxmemory is not below the host's %" PRIu64
                    " MiB of memory, so the server may swap or be killed "
                    "before it reaches the limit. Set maxmemory to about %" PRIu64 "mb.",
-                   setup->host_bytes >> 20, setup->host_bytes / 4 * 3 >> 20);
+                   setup->host_bytes >> 20, memory_policy_advised_bytes(setup->host_bytes) >> 20);
 }
 
 static void check_shard_memory(const struct setup *setup, struct buf *text) {
@@ -78,7 +77,7 @@ static void check_db_limits(const struct setup *setup, struct buf *text) {
     for (size_t i = 0; i < limits->count; i++)
         sum += limits->items[i].bytes;
     uint64_t backlog_bytes = (uint64_t)config_replication(setup->config)->repl_backlog_size;
-    if (maxmemory != 0 && sum != 0 && sum + backlog_bytes > maxmemory - maxmemory / DB_LIMITS_SPARE_DIVISOR)
+    if (maxmemory != 0 && sum != 0 && sum + backlog_bytes > maxmemory - maxmemory / MEMORY_MARGIN_DIVISOR)
         BUF_PUT_LIT(text, "The limits of db-maxmemory leave almost nothing of maxmemory for connections, "
                           "scripts, replication and the other databases. Set maxmemory to a tenth more than "
                           "their sum, plus repl-backlog-size.");

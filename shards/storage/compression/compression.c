@@ -28,6 +28,7 @@
 #include "shards/storage/compression/compression.h"
 
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/compression.h"
 #include "core/config/sections/testing.h"
 #include "core/exec/databases.h"
@@ -50,9 +51,7 @@
 enum {
     WORK_PER_EVICTION = 1000, /* in nanoseconds */
     LOAD_WORK = 1000000,      /* for each iteration of a load */
-    LOAD_MARGIN_DIVISOR = 32, /* of maxmemory */
     OFFER_KEYS = 16,          /* so few that a shard soon notices a training */
-    OVERRUN_DIVISOR = 8,      /* of maxmemory (I3) */
     TRAINING_POLL_MS = 10,    /* a training takes about 80, and shards that look too often take its CPU */
 };
 
@@ -93,8 +92,8 @@ static void set_enabled(struct compressor *c, bool is_enabled) {
 
 /* I3. The total is only peeked at, because a command may be running. */
 static bool is_overrun(const struct eviction *limit) {
-    return limit->limit_bytes != 0 &&
-           eviction_peek_total_bytes(limit) > limit->limit_bytes + limit->limit_bytes / OVERRUN_DIVISOR;
+    return limit->limit_bytes != 0 && eviction_peek_total_bytes(limit) >
+                                          limit->limit_bytes + limit->limit_bytes / MEMORY_OVERRUN_DIVISOR;
 }
 
 /* Looks at maxmemory, and at the limit of the key that the shard has opened last. */
@@ -353,7 +352,7 @@ bool compression_is_behind_load(struct shard *shard) {
     struct compressor *c = shard->compressor;
     uint64_t limit = shard->eviction->limit_bytes;
     if (limit == 0 || choose_loading_engine(c) == NULL ||
-        eviction_total_bytes(shard->eviction) <= limit + limit / LOAD_MARGIN_DIVISOR)
+        eviction_total_bytes(shard->eviction) <= limit + limit / MEMORY_MARGIN_DIVISOR)
         return false;
     if (!compression_is_training(shard))
         atomic_store_explicit(&shard->wants_owner, true, memory_order_relaxed);

@@ -17,6 +17,7 @@
 #include "shards/storage/compression/compression_copies.h"
 
 #include "core/base/keyhash.h"
+#include "core/config/memory_policy.h"
 #include "core/value/hash.h"
 #include "core/value/hash_names.h"
 #include "shards/request/inflight/fanout.h"
@@ -32,8 +33,7 @@
 enum {
     RECENT_STUBS_PER_SLOT = 32,
     RECENT_COUNT_MIN = 32,
-    PROMOTION_MARGIN_DIVISOR = 64, /* of maxmemory */
-    EXPAND_WORK = 300,             /* and one nanosecond for each byte */
+    EXPAND_WORK = 300, /* and one nanosecond for each byte */
 };
 
 struct copy {
@@ -206,7 +206,7 @@ struct entry *compression_copies_take(struct cold_compressor *cold, const struct
 static bool may_promote(const struct compressor *owner) {
     const struct shard *shard = owner->shard;
     const struct eviction *eviction = limit_of(owner);
-    uint64_t limit = eviction->limit_bytes, margin = limit / PROMOTION_MARGIN_DIVISOR;
+    uint64_t limit = eviction->limit_bytes, margin = limit / MEMORY_HALF_MARGIN_DIVISOR;
     if (owner->compresses_all || busy_interrupts_command(shard))
         return false;
     uint64_t total =

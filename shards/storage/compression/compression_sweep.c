@@ -9,6 +9,7 @@
 #include "shards/storage/compression/compression_sweep.h"
 
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/compression.h"
 #include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
@@ -25,7 +26,6 @@ enum {
     SWEEP_PERIOD_MS_MIN = 250,
     SWEEP_REST_FACTOR = 50,
     SWEEP_BUSY_PAUSE_FACTOR = 3,
-    SWEEP_URGENT_DIVISOR = 8, /* of maxmemory */
     SWEEP_WAIT_NS = 10 * NS_PER_MS,
 };
 
@@ -96,7 +96,7 @@ static int64_t sweep_advance(struct compressor *c) {
 
 bool compression_sweep_is_urgent(const struct compressor *c) {
     return c->sweep.has_unseen && c->cold.keyspace.is_enabled &&
-           !eviction_fits(c->shard->eviction, c->shard->eviction->limit_bytes / SWEEP_URGENT_DIVISOR);
+           !eviction_fits(c->shard->eviction, c->shard->eviction->limit_bytes / MEMORY_NEAR_DIVISOR);
 }
 
 /* A loader and an interrupted command may point into any value. And values that were compressed during a training

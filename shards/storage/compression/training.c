@@ -17,6 +17,7 @@
 #include "shards/storage/compression/training.h"
 
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/io/io_system.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
@@ -39,8 +40,7 @@ enum {
     TRAINING_WINDOWS_MAX = 64,            /* new data may have the old ratio, so a kind is then due anyway */
     TRAINING_PATIENCE_MS = 10 * MS_PER_S, /* after which an open sample makes way for another kind */
     TRAINING_PATIENCE_PROBES = 16,        /* it also does after so many probes without a value of its kind */
-    TRAINING_MEMORY_DIVISOR = 16,         /* dictionaries may take this part of maxmemory, */
-    TRAINING_SAVING_DIVISOR = 6,          /* and this part of what compression saves */
+    TRAINING_SAVING_DIVISOR = 6,          /* dictionaries may also take this part of what compression saves */
 };
 
 void training_deinit(struct training *training) {
@@ -167,7 +167,7 @@ static bool has_room_for_dictionary(const struct shard *shard) {
         saved_bytes += atomic_load(&c->plain_bytes) - atomic_load(&c->stored_bytes);
     }
     uint64_t allowed_bytes =
-        maxmemory / TRAINING_MEMORY_DIVISOR + (uint64_t)MAX_OF(saved_bytes, 0) / TRAINING_SAVING_DIVISOR;
+        maxmemory / MEMORY_FEATURE_DIVISOR + (uint64_t)MAX_OF(saved_bytes, 0) / TRAINING_SAVING_DIVISOR;
     return atomic_load(&server->dictionaries->count) < METHOD_COUNT - METHOD_PLAIN - 1 &&
            (maxmemory == 0 || atomic_load(&server->dictionaries->bytes) < allowed_bytes);
 }

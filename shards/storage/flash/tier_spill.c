@@ -17,6 +17,7 @@
 #include "shards/storage/flash/tier_spill.h"
 
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
@@ -42,11 +43,7 @@ enum {
     SPILL_DOCUMENT_PRICE = 16, /* queries read the documents of an index without the policy's knowledge */
     SPILL_PATIENCE_MS = 4000,  /* I2 */
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
-    SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
-    SPILL_OVERRUN_DIVISOR = 2, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
-    SPILL_UNPLANNED_DIVISOR = 8,       /* of maxmemory: what a request may promote without a fetch */
-    SPILL_UNPLANNED_BYTES_MIN = 4 << 20,
     SPILL_UNPLANNED_KEPT =
         4,                /* the latest such values stay in RAM, since the next commands may use them again */
     SPILL_SETTLE_MS = 10, /* see spill_admit_promoted */
@@ -226,7 +223,7 @@ const struct ranking_store tier_spill__store = {store_state,          store_gain
 /* The total is only peeked at, because a command is running. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     struct shard *shard = tier->shard;
-    uint64_t limit = config_memory(shard->engine.config)->maxmemory, margin = limit / SPILL_MARGIN_DIVISOR;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory, margin = limit / MEMORY_MARGIN_DIVISOR;
     uint64_t total =
         eviction_published_bytes(shard->server) + eviction_reserved_bytes(shard->server) +
         (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
@@ -235,7 +232,7 @@ bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     const struct eviction *own = memory_limits_of(shard, shard_runner(shard)->engine.entered.db);
     if (tier->cold.keyspace.on_movable != NULL ||
         (!eviction_is_of_server(own) &&
-         eviction_peek_total_bytes(own) + own->limit_bytes / SPILL_MARGIN_DIVISOR > own->limit_bytes))
+         eviction_peek_total_bytes(own) + own->limit_bytes / MEMORY_MARGIN_DIVISOR > own->limit_bytes))
         return false;
     return limit == 0 || total + margin < limit ||
            (is_wanted && total < limit + margin / 2 && !tier__is_broken(tier) &&
@@ -245,7 +242,7 @@ bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
 bool tier_spill__is_overrun(const struct tier *tier) {
     uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
     return UNLIKELY(tier__is_broken(tier)) && limit != 0 &&
-           eviction_published_bytes(tier->shard->server) > limit + limit / SPILL_OVERRUN_DIVISOR;
+           eviction_published_bytes(tier->shard->server) > limit + limit / MEMORY_CEILING_DIVISOR;
 }
 
 /* ---- each iteration ---- */
@@ -287,7 +284,7 @@ bool tier_spill__is_behind_load(struct tier *tier) {
     uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
     bool is_behind = tier->large.move != NULL ||
                      (limit != 0 && spill_is_loading(tier) &&
-                      eviction_total_bytes(tier->shard->eviction) > limit + limit / SPILL_MARGIN_DIVISOR &&
+                      eviction_total_bytes(tier->shard->eviction) > limit + limit / MEMORY_MARGIN_DIVISOR &&
                       spill_choose_engine(tier) != NULL);
     if (is_behind)
         spill_come_back(tier, spill_verdict(tier) == SPILL_WRITE);
@@ -307,7 +304,7 @@ static int64_t spill_loose_bytes(const struct tier *tier) {
 bool tier_spill__load_needs_turn(struct tier *tier) {
     uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
     bool is_over =
-        limit != 0 && eviction_total_bytes(tier->shard->eviction) > limit + limit / SPILL_MARGIN_DIVISOR;
+        limit != 0 && eviction_total_bytes(tier->shard->eviction) > limit + limit / MEMORY_MARGIN_DIVISOR;
     int64_t bytes = is_over ? spill_loose_bytes(tier) : 0;
     size_t keys = 0;
     for (size_t i = 0; i < tier->engines.count; i++)
@@ -352,7 +349,7 @@ static int64_t spill_room_for_promoted(struct tier *tier) {
     if (limit == 0 || !eviction_is_allowed(shard->eviction) || spill_verdict(tier) > SPILL_WAIT ||
         (!can_move && shard->eviction->lent_bytes == 0))
         return INT64_MAX;
-    return limit + (can_move ? limit / SPILL_MARGIN_DIVISOR / 2 : 0) -
+    return limit + (can_move ? limit / MEMORY_MARGIN_DIVISOR / 2 : 0) -
            (int64_t)eviction_total_bytes(shard->eviction);
 }
 
@@ -486,7 +483,7 @@ void tier_spill__within_request(struct tier *tier) {
     uint64_t bytes = tier->spill.unplanned_bytes * shard->server->shard_count;
     size_t count = tier->spill.unplanned.count;
     if (limit == 0 || runner->undo != NULL || count < 2 * SPILL_UNPLANNED_KEPT || tier__is_loading(tier) ||
-        bytes < MAX_OF(limit / SPILL_UNPLANNED_DIVISOR, SPILL_UNPLANNED_BYTES_MIN))
+        bytes < MAX_OF(limit / MEMORY_OVERRUN_DIVISOR, MEMORY_OVERRUN_BYTES_MIN))
         return;
     if (shard_stops_all(shard)) {
         mem_use_heap(shard->engine.heap);

@@ -13,6 +13,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/io/failpoint.h"
@@ -23,8 +24,7 @@ enum {
     WRITE_BLOCK_BYTES_MIN = 32 << 10,
     WRITE_BLOCK_BYTES_MAX = 256 << 10,
     WRITE_BLOCKS_MAX = 4,
-    WRITE_MEMORY_DIVISOR = 512, /* one block of each shard together take this fraction of maxmemory */
-    WRITE_TRIES = 3,            /* before a failure counts as a fault of the device */
+    WRITE_TRIES = 3, /* before a failure counts as a fault of the device */
     WRITE_DAY_S = 86400,
     WRITE_BURSTS_PER_DAY = 24, /* flash-write-limit lets the credit of one hour gather */
 };
@@ -55,7 +55,7 @@ void tier_write__deinit(struct tier *tier) {
 }
 
 static size_t write_block_bytes(const struct tier *tier) {
-    uint64_t bytes = config_memory(tier->shard->engine.config)->maxmemory / WRITE_MEMORY_DIVISOR /
+    uint64_t bytes = config_memory(tier->shard->engine.config)->maxmemory / MEMORY_FLASH_WRITE_DIVISOR /
                      tier->shard->engine.shard_count;
     return CLAMP(bytes, WRITE_BLOCK_BYTES_MIN, WRITE_BLOCK_BYTES_MAX);
 }

@@ -21,6 +21,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
@@ -32,7 +33,6 @@
 
 enum {
     CLIENT_EVICTION_SLACK_DIVISOR = 128,
-    CLIENT_EVICTION_TIER_DIVISOR = 4,
     CLIENT_EVICTION_TIER_MIN_BYTES = 8 << 20,
     CLIENT_EVICTION_MIN_BYTES = 128 * 1024, /* as in Redis; with less, no client could correct the setting */
 };
@@ -51,7 +51,7 @@ static size_t client_eviction_bytes(const struct config *config) {
     uint64_t maxmemory = config_memory(config)->maxmemory;
     if (setting == 0 && maxmemory != 0 && config_flash(config)->flash_dir != NULL &&
         config_memory(config)->maxmemory_policy != MAXMEMORY_NOEVICTION)
-        return MAX_OF(maxmemory / CLIENT_EVICTION_TIER_DIVISOR, CLIENT_EVICTION_TIER_MIN_BYTES);
+        return MAX_OF(maxmemory / MEMORY_CLIENTS_DIVISOR, CLIENT_EVICTION_TIER_MIN_BYTES);
     size_t bytes = config_share_bytes(config, setting);
     return bytes == 0 ? 0 : MAX_OF(bytes, CLIENT_EVICTION_MIN_BYTES);
 }

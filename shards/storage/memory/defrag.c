@@ -24,6 +24,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/compression.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/gate/gate.h"
@@ -35,9 +36,7 @@ enum {
     DEFRAG_SLICE_STEPS_MAX = 1024,
     DEFRAG_PAUSE_NS_MAX = 100 * NS_PER_MS,
     DEFRAG_STEP_BLOCKS_MAX = 256,       /* between two clock reads */
-    DEFRAG_MAXMEMORY_DIVISOR = 40,      /* this fraction of maxmemory is tolerated above it */
     DEFRAG_UNASKED_BYTES_MIN = 1 << 20, /* and without activedefrag, at least this much */
-    DEFRAG_URGENT_DIVISOR = 25,         /* fragmentation above this fraction of maxmemory is urgent */
     DEFRAG_URGENT_PERCENT = 99,
     DEFRAG_COMPRESSED_DIVISOR = 16, /* with compression, this fraction of the allocated bytes is tolerated */
     DEFRAG_GROWTH_DIVISOR = 16,     /* growth by this fraction ends the delay after a futile pass */
@@ -70,7 +69,7 @@ static int defrag_wanted_percent(const struct shard *shard) {
     /* The data itself can be far above maxmemory, as on a replica. No pass helps against that. */
     uint64_t allocated = atomic_load_explicit(&total->allocated, memory_order_relaxed);
     uint64_t limit = memory_limits_resident_bytes(shard), room = MAX_OF(limit, allocated);
-    uint64_t tolerated = room / DEFRAG_MAXMEMORY_DIVISOR;
+    uint64_t tolerated = room / MEMORY_FRAGMENTED_DIVISOR;
     if (!config_memory(config)->activedefrag)
         tolerated = MAX_OF(tolerated, DEFRAG_UNASKED_BYTES_MIN);
     bool is_over_limit = limit != 0 && bytes > tolerated &&
@@ -79,7 +78,7 @@ static int defrag_wanted_percent(const struct shard *shard) {
                      bytes > MAX_OF(allocated / DEFRAG_COMPRESSED_DIVISOR, DEFRAG_UNASKED_BYTES_MIN);
     if (!is_over_limit && !is_sparse && !config_memory(config)->activedefrag)
         return 0;
-    if (is_over_limit && bytes > room / DEFRAG_URGENT_DIVISOR)
+    if (is_over_limit && bytes > room / MEMORY_FRAGMENTED_URGENT_DIVISOR)
         return DEFRAG_URGENT_PERCENT;
     if (is_over_limit || is_sparse || shard->defrag->mode == MEM_DEFRAG_ALL)
         return config_memory(config)->active_defrag_cycle_max;

@@ -33,6 +33,7 @@
 #include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/replication.h"
 #include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
@@ -49,17 +50,10 @@
 #define EVICTION_CLAIM_BYTES_MAX (UINT64_C(1) << 50)
 
 enum {
-    /* The slack of all shards together is the limit divided by this. Eviction may so free 0.1 % too much. */
-    EVICTION_SLACK_DIVISOR = 1024,
     EVICTION_SLACK_BYTES_UNLIMITED = 4 << 20, /* the slack of all shards together without a limit */
     EVICTION_SLACK_BYTES_MIN = 512,
     EVICTION_SLACK_BYTES_MAX = 1 << 20,
-    EVICTION_ONE_COMMAND_DIVISOR = 4, /* see eviction_room_bytes */
-    EVICTION_GROWTH_DIVISOR = 4,      /* see eviction_has_grown_while_full */
     EVICTION_GROWTH_BYTES_MIN = 4 << 20,
-    EVICTION_MARGIN_DIVISOR = 32,
-    EVICTION_DB_MARGIN_DIVISOR = 64, /* what a database takes beyond its limit is missing for the others */
-    EVICTION_MARGIN_BYTES_MIN = 128 * 1024,
 };
 
 ATTR_LINK_INLINE int64_t eviction_used_bytes(const struct eviction *eviction) {
@@ -176,9 +170,9 @@ static bool eviction_has_target(const struct eviction *eviction) {
 
 static uint64_t eviction_margin_bytes(const struct eviction *eviction) {
     uint64_t limit = eviction->limit_bytes;
-    uint64_t margin = eviction_is_of_server(eviction) ? limit / EVICTION_MARGIN_DIVISOR
-                                                      : limit / EVICTION_DB_MARGIN_DIVISOR;
-    return MAX_OF(margin, EVICTION_MARGIN_BYTES_MIN);
+    uint64_t margin =
+        eviction_is_of_server(eviction) ? limit / MEMORY_MARGIN_DIVISOR : limit / MEMORY_HALF_MARGIN_DIVISOR;
+    return MAX_OF(margin, MEMORY_MARGIN_BYTES_MIN);
 }
 
 /* I3. A shard that is late may store an outdated part. The sum stays right, and the next publication replaces it. */
@@ -319,7 +313,7 @@ void eviction_configure(struct eviction *eviction, uint64_t limit) {
     eviction->limit_bytes = limit;
     if (!eviction_is_of_server(eviction))
         atomic_store_explicit(&eviction->shared->latest_limit, (int64_t)limit, memory_order_relaxed);
-    size_t all_slack = limit != 0 ? limit / EVICTION_SLACK_DIVISOR : EVICTION_SLACK_BYTES_UNLIMITED;
+    size_t all_slack = limit != 0 ? limit / MEMORY_SLACK_DIVISOR : EVICTION_SLACK_BYTES_UNLIMITED;
     size_t slack = server_budget_share(eviction->shard->server, all_slack, EVICTION_SLACK_BYTES_MIN);
     eviction->slack_bytes = MIN_OF(slack, EVICTION_SLACK_BYTES_MAX);
     eviction_publish(eviction);
@@ -344,7 +338,7 @@ static uint64_t eviction_note_fullness(struct eviction *eviction) {
 }
 
 bool eviction_has_grown_while_full(struct eviction *eviction) {
-    uint64_t bytes = eviction->limit_bytes / EVICTION_GROWTH_DIVISOR;
+    uint64_t bytes = eviction->limit_bytes / MEMORY_CEILING_DIVISOR;
     bytes = MAX_OF(bytes, EVICTION_GROWTH_BYTES_MIN);
     return eviction_note_fullness(eviction) >
            (eviction->growth_bytes_max != 0 ? MIN_OF(bytes, eviction->growth_bytes_max) : bytes);
@@ -375,7 +369,7 @@ int64_t eviction_due_ms(struct eviction *eviction) {
         return DUE_NOW;
     uint64_t limit = eviction->limit_bytes;
     uint64_t total = limit != 0 ? at_least_zero(eviction_load_total(eviction)) : 0;
-    if (total <= limit - limit / 8)
+    if (total <= limit - limit / MEMORY_NEAR_DIVISOR)
         return due_soon_if(eviction_used_bytes(eviction) != eviction->published_bytes);
     if (eviction_is_allowed(eviction) && eviction_is_possible(eviction) &&
         (total > limit || eviction_victim_is_offer_stale(eviction)))
@@ -409,8 +403,7 @@ uint64_t eviction_room_bytes(struct eviction *eviction, uint64_t overdraft_bytes
     bool may_shrink = eviction->rules->policy != EVICT_NOEVICTION ||
                       (eviction->inherited_bytes > limit && eviction_victim_is_spill_offered(eviction));
     if (eviction_is_possible(eviction))
-        limit =
-            (may_shrink ? eviction_accepted_bytes(eviction) : limit) + limit / EVICTION_ONE_COMMAND_DIVISOR;
+        limit = (may_shrink ? eviction_accepted_bytes(eviction) : limit) + limit / MEMORY_CEILING_DIVISOR;
     if (ckd_add(&limit, limit, overdraft_bytes))
         return UINT64_MAX;
     return limit > total ? limit - total : 0;
@@ -425,7 +418,7 @@ static uint64_t eviction_pending_bytes(const struct eviction *eviction, uint64_t
         return 0;
     uint64_t total = eviction_peek_total_bytes(eviction),
              kept = eviction_accepted_bytes(eviction) + own_bytes;
-    return total > kept ? MIN_OF(total - kept, limit - limit / EVICTION_ONE_COMMAND_DIVISOR) : 0;
+    return total > kept ? MIN_OF(total - kept, limit - limit / MEMORY_CEILING_DIVISOR) : 0;
 }
 
 /* The check and the publication are one step, because the exchange fails if the total has changed in between. A refused

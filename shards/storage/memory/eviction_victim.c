@@ -16,6 +16,7 @@
 #include "shards/storage/memory/eviction_victim.h"
 
 #include "core/base/min_max.h"
+#include "core/config/memory_policy.h"
 #include "core/exec/databases.h"
 #include "core/exec/hidden_slots.h"
 #include "core/exec/key_view.h"
@@ -36,7 +37,6 @@ enum {
     VICTIM_NEAR_DIVISOR = 4, /* ranks that differ by this fraction are nearly equal */
     VICTIM_LAZY_FREE_WORK = 256 * BUDGET_BLOCK_WORK,
     VICTIM_LAZY_FREE_KEYS = 16, /* one step of lazy free counts as this many evictions */
-    VICTIM_NAMES_DIVISOR = 32,  /* unused field names may keep this fraction of the limit until a tick */
 };
 
 /* True if the key with this hash must not be evicted now. The DEL of an eviction must reach the AOF in execution order.
@@ -268,7 +268,7 @@ static void victim_remove(struct eviction *eviction, const struct evict_victim *
         engine->indexes.ops->on_evicted(engine->indexes.catalog, entry_key(taken), victim->hash);
     lazyfree_put(&engine->lazyfree, taken);
     /* Unused field names must become garbage now, or more keys would be evicted for them. */
-    size_t names_bytes = eviction->limit_bytes / VICTIM_NAMES_DIVISOR;
+    size_t names_bytes = eviction->limit_bytes / MEMORY_MARGIN_DIVISOR;
     hash_names_store_review_db(engine->hash_names, victim->db,
                                server_budget_share(shard->server, names_bytes, 0));
 }

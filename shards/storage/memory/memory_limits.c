@@ -59,14 +59,13 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/config_db_limits.h"
+#include "core/config/memory_policy.h"
 #include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/ranking.h"
 
 enum {
-    LIMITS_OVERRUN_DIVISOR = 8, /* of maxmemory */
-    LIMITS_OVERRUN_BYTES_MIN = 4 << 20,
     LIMITS_GROWTH_DIVISOR = 2, /* of the overrun */
 };
 
@@ -76,8 +75,8 @@ static bool limits_is_reserving(const struct shard *shard) {
 }
 
 static uint64_t limits_overrun_bytes(const struct shard *shard) {
-    return MAX_OF(config_memory(shard->engine.config)->maxmemory / LIMITS_OVERRUN_DIVISOR,
-                  (uint64_t)LIMITS_OVERRUN_BYTES_MIN);
+    return MAX_OF(config_memory(shard->engine.config)->maxmemory / MEMORY_OVERRUN_DIVISOR,
+                  (uint64_t)MEMORY_OVERRUN_BYTES_MIN);
 }
 
 /* ---- the life of the limits ---- */

@@ -24,6 +24,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/monitoring.h"
 #include "core/exec/databases.h"
@@ -39,8 +40,7 @@ enum {
     RECLAIM_KEYS_PER_STEP = 24, /* per step of tenacity, up to the default */
     RECLAIM_TENACITY_DEFAULT = 10,
     RECLAIM_TENACITY_FULL = 100,
-    RECLAIM_BUDGETS_MAX = 8,     /* writes can multiply a run's budget by at most this */
-    RECLAIM_ROOM_DIVISOR = 1024, /* a run frees this fraction of the limit in advance */
+    RECLAIM_BUDGETS_MAX = 8, /* writes can multiply a run's budget by at most this */
     /* Limits what a run frees in advance, so that freed blocks are reused while they are in the CPU cache. */
     RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024,
     RECLAIM_WAIT_MS = 1000,           /* clients wait at most this long for a run */
@@ -77,7 +77,7 @@ static int64_t reclaim_next_budget(struct eviction *eviction) {
 }
 
 static bool reclaim_is_over(struct eviction *eviction, const struct memory_reclaim_run *run) {
-    uint64_t room = eviction->limit_bytes / RECLAIM_ROOM_DIVISOR;
+    uint64_t room = eviction->limit_bytes / MEMORY_SLACK_DIVISOR;
     uint64_t room_max = (uint64_t)RECLAIM_ROOM_BYTES_PER_SHARD * eviction->shard->server->shard_count;
     return run->budget_keys <= 0 || !eviction_is_allowed(eviction) ||
            eviction_fits(eviction, MIN_OF(room, room_max)); /* I2 */

@@ -15,6 +15,7 @@
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
@@ -32,14 +33,12 @@ enum {
     RETAINED_ACTIVE_DIVISOR = 48,
     CACHED_USED_DIVISOR = 256, /* the block cache may also hold this fraction of used_memory */
     RECEIVE_PROCESS_BYTES = 64 << 20,
-    RECEIVE_MAXMEMORY_DIVISOR = 64,
     RECEIVE_ADDRESS_SPACE_DIVISOR = 32,
     RECEIVE_PROCESS_BYTES_MIN = 4 << 20,
     RECEIVE_BYTES_WANTED = 256 << 10, /* for each shard, as far as RECEIVE_PROCESS_BYTES_MIN goes */
     RECEIVE_BYTES_MIN = 64 << 10,
     RECEIVE_IDLE_BYTES = 64 << 10, /* a shard that receives less in a period trims its receive buffers */
     BATCHES_PROCESS_BYTES = 32 << 20,
-    BATCHES_MAXMEMORY_DIVISOR = 256,
     BATCHES_BYTES_MIN = 4 << 10,
 };
 
@@ -59,7 +58,7 @@ static size_t trim_scale(const struct shard *shard, size_t bytes, unsigned divis
 }
 
 size_t memory_trim_receive_bytes(const struct shard *shard) {
-    size_t bytes = trim_scale(shard, RECEIVE_PROCESS_BYTES, RECEIVE_MAXMEMORY_DIVISOR);
+    size_t bytes = trim_scale(shard, RECEIVE_PROCESS_BYTES, MEMORY_RECEIVE_DIVISOR);
     uint64_t bytes_max = heap_address_limit_bytes() / RECEIVE_ADDRESS_SPACE_DIVISOR;
     size_t bytes_min = server_budget_share(shard->server, RECEIVE_PROCESS_BYTES_MIN, RECEIVE_BYTES_MIN);
     return server_budget_share(shard->server, MIN_OF(bytes, bytes_max),
@@ -113,8 +112,7 @@ void memory_trim_configure(struct shard *shard) {
     struct block_cache *cache = shard->server->trim->cache;
     struct heap *heap = shard->engine.heap;
     shard->outbox.free_bytes_max = server_budget_share(
-        shard->server, trim_scale(shard, BATCHES_PROCESS_BYTES, BATCHES_MAXMEMORY_DIVISOR),
-        BATCHES_BYTES_MIN);
+        shard->server, trim_scale(shard, BATCHES_PROCESS_BYTES, MEMORY_BATCHES_DIVISOR), BATCHES_BYTES_MIN);
     if (!heap)
         return;
     uint64_t budget = trim_process_budget(shard);

@@ -25,6 +25,7 @@
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/memory.h"
 #include "core/os/os_memory.h"
@@ -40,7 +41,6 @@ enum {
     SAMPLE_PERIOD_NS = 250 * NS_PER_MS,
     UNKNOWN_ROOM_BYTES = 512 << 20, /* without /proc */
     ROOM_DIVISOR = 2,               /* the server may grow by this fraction of the free memory */
-    ABOVE_MAXMEMORY_DIVISOR = 2,
     ABOVE_MAXMEMORY_BYTES_MIN = 256 << 20,
 };
 
@@ -114,7 +114,7 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
  * shares, which miss the shards whose scan has ended. When those grow, the others evict keys, which the snapshot
  * keeps. */
 static bool is_within_maxmemory(const struct server *server, int64_t held_bytes, int64_t maxmemory) {
-    int64_t margin = MAX_OF(maxmemory / ABOVE_MAXMEMORY_DIVISOR, ABOVE_MAXMEMORY_BYTES_MIN);
+    int64_t margin = MAX_OF(maxmemory / MEMORY_SNAPSHOT_DIVISOR, ABOVE_MAXMEMORY_BYTES_MIN);
     int64_t at_start = server->snapshot_budget->used_bytes;
     int64_t used = (int64_t)eviction_published_bytes(server);
     return maxmemory == 0 || used + held_bytes - margin <= MAX_OF(at_start, maxmemory);

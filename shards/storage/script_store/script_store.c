@@ -21,9 +21,10 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/pack.h"
+#include "core/config/memory_policy.h"
 #include "core/script/script_flags.h"
 
-enum { STORE_MAXMEMORY_DIVISOR = 16, STORE_BYTES_MIN = 2 << 20 };
+enum { STORE_BYTES_MIN = 2 << 20 };
 
 bool script_store_may_publish(struct bytes source) {
     const struct bytes word = BYTES_LIT("publish");
@@ -75,7 +76,7 @@ static size_t store_bytes(const struct script_text *text) {
 }
 
 uint64_t script_store_bytes_max(uint64_t maxmemory) {
-    return maxmemory == 0 ? UINT64_MAX : MAX_OF(maxmemory / STORE_MAXMEMORY_DIVISOR, STORE_BYTES_MIN);
+    return maxmemory == 0 ? UINT64_MAX : MAX_OF(maxmemory / MEMORY_FEATURE_DIVISOR, STORE_BYTES_MIN);
 }
 
 static void store_unlist(struct script_store *store, struct script_text *text) {

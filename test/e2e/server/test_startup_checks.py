@@ -127,7 +127,7 @@ def set_cgroup_limit(tmp_path, megabytes):
 def test_the_shard_count_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path):
     set_cgroup_limit(tmp_path, 40)
     log = in_cgroup(new_server, tmp_path, shards=0).start().log()
-    assert re.search("The number of shards is 1: one for each (usable CPU|16 MiB of three quarters)", log) and "too many" not in log
+    assert re.search("The number of shards is 1: one for each (usable CPU|16 MiB of the maxmemory that suits)", log) and "too many" not in log
     log = in_cgroup(new_server, tmp_path, shards=16, args={"maxmemory": "30mb"}).start().log()
     assert re.search("16 shards are too many for the memory.* allows 40 MiB. Set shards to 1,", log)
     server = in_cgroup(new_server, tmp_path, shards=192)
@@ -143,7 +143,7 @@ def test_maxmemory_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path
     server = in_cgroup(new_server, tmp_path, shards=shards)
 
     def warnings():
-        return re.findall(r"limits memory to 400 MiB, but maxmemory is (.*?),.* about 300mb", server.log_since_start())
+        return re.findall(r"limits memory to 400 MiB, but maxmemory is (.*?),.* about 224mb", server.log_since_start())
 
     assert server.start().terminate() == 0
     assert "limits memory" not in server.log_since_start()
