@@ -243,15 +243,6 @@ enum err io_stream_start(struct io *io, struct io_stream *stream, const struct i
     return io->ops->stream_start(io, stream);
 }
 
-/* Neither time is enough alone: a dead peer is sent data again, and one that does not read acknowledges probes. */
-int64_t io_stream_delivery_age_ms(const struct io *io, const struct io_stream *stream) {
-    struct tcp_info info;
-    if (!io->ops->has_sockets ||
-        getsockopt(stream->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}) != 0)
-        return INT64_MAX;
-    return MAX_OF(info.tcpi_last_data_sent, info.tcpi_last_ack_recv);
-}
-
 int64_t io_stream_input_age_ms(const struct io *io, const struct io_stream *stream) {
     struct tcp_info info;
     struct timespec tick;

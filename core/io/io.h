@@ -241,10 +241,6 @@ void io_stream_expect_backlog(struct io_stream *stream);
  * on_data. Borrows `to` until the next on_data or on_closed. */
 void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes);
 
-/* The time since the kernel last delivered output to the peer, or INT64_MAX unless the stream is a real TCP socket. A
- * slow peer can go on reading for many seconds before a full socket takes more. */
-int64_t io_stream_delivery_age_ms(const struct io *io, const struct io_stream *stream);
-
 /* At least this much time has passed since the stream's latest data arrived. The kernel counts it in ticks of up to 10
  * ms. 0 unless the stream is a real TCP socket. */
 int64_t io_stream_input_age_ms(const struct io *io, const struct io_stream *stream);

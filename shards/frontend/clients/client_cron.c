@@ -26,7 +26,7 @@ enum {
 static bool cron_client_is_idle(const struct shard *shard, const struct conn *conn) {
     int64_t limit_ms = (int64_t)config_network(shard->engine.config)->timeout * MS_PER_S;
     bool waits_for_server = (conn->is_blocked || conn->in_flight != 0) &&
-                            (conn->blocked_client != NULL || !cold_budget_is_stalled(conn));
+                            (conn->blocked_client != NULL || !cold_budget_is_late(conn));
     return limit_ms != 0 && !conn->is_monitor && !conn->is_internal &&
            conn->client_class == CONFIG_CLASS_NORMAL && !waits_for_server &&
            !link_is_linked(&conn->output_link) && shard->host.now_ms - conn->activity.last_ms > limit_ms;

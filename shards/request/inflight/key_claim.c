@@ -75,7 +75,6 @@ struct cold_charge key_claim_charge(const struct key_claim *claim) {
         .is_split_part = fanout != NULL,
         .may_be_refused = claim->group != NULL && claim->group->unfinished == NULL,
         .keeps_values = request_may_write(r) || claim->lent != NULL,
-        .is_urgent = (r->flags & REQUEST_FROM_PRIMARY) != 0,
         .reader = claim->can_wait_for_client && !claim->is_answered ? r->to.conn : NULL,
         .position = r->to.position,
         .waiter = &claim->waiter};

@@ -7,7 +7,7 @@
  *
  * All large output of a client is charged, wherever its values were. A connection's *share* is a quarter of the free
  * budget. Above it, the connection is suspended, which holds no lock. Its reads that were already routed wait on their
- * owners.
+ * owners. A connection that is suspended between two commands has the flag `b` in CLIENT LIST.
  *
  * The parts of a transaction wait for each other, so they must not hold tickets meanwhile. Their values are parked
  * instead, and they need *admission* for that before they take a ticket. A request is *complete* when each of its parts
@@ -15,14 +15,12 @@
  *
  * There is no deadlock, because no charge waits for anything that can itself wait for the budget:
  *
- * A connection that is suspended between two commands has the flag `b` in CLIENT LIST.
- *
  *   I1  A charge holds its lane only while its values are read, and for a short *lease* afterwards in which its request
  *       can run. A parked one needs no lease.
  *   I2  Promoted values are settled once nothing spills any more (cold_budget_settle).
- *   I3  Replies are charged while their client reads them. Those of a *stalled* client count towards maxmemory instead,
- *       and those behind a missing reply count only towards the share. Those of *slow* clients leave the budget,
- *       if they are one client's or fit into an eighth of maxmemory. Counting them towards it could evict every key.
+ *   I3  Unsent replies are charged for a lease too, of half a second. A client renews it by reading them, or as much of
+ *       them as the whole budget. Otherwise it is *late* until it has read them all, and its output counts towards
+ *       maxmemory and maxmemory-clients instead. Replies behind a missing one count only towards the share.
  *   I4  A charge waits for its own client only while no other request waits for its locks, and while its client has
  *       something to read or an earlier reply to wait for.
  *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input.
@@ -31,28 +29,15 @@
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is.
- *   I8  A charge that holds up other requests becomes *overdue*. It is then granted as a small one is. Overdue groups
- *       take turns only with each other, after the shorter pause; without it they would all park at once.
- *       While the shard lock is wanted, that takes a short wait. If only its keys are wanted, its request must have
- *       waited until a client stalled. Otherwise a queue of clients that do not read would cost one stall each.
- *       Such charges are granted one at a time, so that clients that read can keep up.
- *   I9  The large charges of a primary's writes take no ticket. They share a second amount of the budget's size, so
- *       they wait only for each other.
  *
- * The reply of an overdue charge takes memory on top of the budget. A transaction on several shards always counts as
- * holding up others, so a command behind many whose clients do not read may wait COLD_COMPLETE_PAUSE_MS for each.
  * Writes and lent keys never wait for their own client, because they have a place in the logs, or locks elsewhere.
  *
  * A request that has begun does not wait. Its fetches stop at a ceiling, and it reads the rest when it gets there,
  * without a charge. It then parks more than the budget, so no other large request is admitted beside it. A stub on
  * flash does not tell the size of a compressed record, so a fetch that finds its values much larger asks again.
  *
- * So a client that reads slowly delays only the large reads of others, and only for the half second after which it
- * counts as slow. Clients that do not read at all hold up the commands behind them for about 3 seconds, however many
- * they are. A replica meanwhile applies its primary's writes to other keys.
- *
- * A client is stalled once it has read nothing for about 3 seconds. Its replies then count towards maxmemory-clients
- * too, and its further commands still wait. */
+ * So no charge waits long for the clients of others, and none needs to overtake. Clients that read slowly or not at all
+ * delay the large reads behind them by one lease for each budget that their replies fill. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"
@@ -79,13 +64,10 @@ enum {
     COLD_LEASE_MS = 10,   /* I1 */
     COLD_COMPLETE_PAUSE_MS = 100, /* I7 */
     COLD_PARTIAL_PAUSE_MS = 1000,
-    COLD_STALL_MS = 3000,     /* I3 */
-    COLD_SLOW_MS = 500,       /* I3: for which a client has had much output */
-    COLD_SLOW_DIVISOR = 8,    /* of maxmemory */
-    COLD_SHARD_WAIT_MS = 50,  /* I8 */
-    COLD_KEY_WAIT_MS = 500,   /* I8: the least wait, because a client may stall at any time */
-    COLD_READ_AHEAD_MS = 100, /* I5 */
-    COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
+    COLD_REPLY_LEASE_MS = 500, /* I3 */
+    COLD_CLOCK_STEP_MS = 50,   /* see cold_budget.clock_ns */
+    COLD_READ_AHEAD_MS = 100,  /* I5 */
+    COLD_REVIEW_NS = 500,      /* the pause between two reviews, for each client or charge that they visit */
 };
 
 /* shard_conn.cold_client. The atomic fields are hints for the owners, and publish no other data. */
@@ -94,16 +76,14 @@ struct cold_client {
     _Atomic int64_t held_bytes;    /* the output that counts towards the share; 0 unless `link` is linked */
     _Atomic uint64_t due_position; /* the reply that the client waits for with nothing to read (I4) */
     _Atomic uint64_t passed_position; /* of the last charge that has passed the share */
-    atomic_bool is_stalled;
+    atomic_bool is_late;              /* I3 */
 
     /* For the holder of the baton of the connection's shard. */
     struct conn *conn;
     struct link link;      /* in cold_budget.clients; holds an in_flight reference */
     int64_t charged_bytes; /* taken off returned_bytes */
-    uint64_t sent_bytes;   /* what the socket had taken at progress_ms */
-    int64_t slow_bytes;    /* counted in cold_budget_shared.slow_bytes */
-    int64_t linked_ms;     /* monotonic */
-    int64_t progress_ms;   /* monotonic */
+    uint64_t due_bytes;    /* the lease is renewed once the socket has taken this much in all */
+    int64_t leased_ns;     /* by cold_budget.clock_ns */
     bool is_suspended;
 };
 
@@ -206,11 +186,9 @@ static int64_t cold_pooled_bytes(const struct server *server) {
 size_t cold_budget_used_bytes(const struct shard *shard) {
     const struct cold_budget *budget = shard->cold_budget;
     int64_t bytes = budget->lanes[COLD_LANE_READS].granted_bytes +
-                    budget->lanes[COLD_LANE_KEEPERS].granted_bytes +
-                    budget->lanes[COLD_LANE_URGENT].granted_bytes + budget->parked_bytes;
+                    budget->lanes[COLD_LANE_KEEPERS].granted_bytes + budget->parked_bytes;
     if (shard->index == 0)
-        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shard->server->cold_budget->slow_bytes) +
-                 cold_pooled_bytes(shard->server);
+        bytes += cold_shared_bytes(shard) + cold_pooled_bytes(shard->server);
     return (size_t)MAX_OF(bytes, 0);
 }
 
@@ -240,9 +218,9 @@ void cold_budget_free_client(struct conn *conn) {
     mem_free(client);
 }
 
-bool cold_budget_is_stalled(const struct conn *conn) {
+bool cold_budget_is_late(const struct conn *conn) {
     struct cold_client *client = cold_client_find(conn);
-    return client != NULL && RELAXED_LOAD(client->is_stalled);
+    return client != NULL && RELAXED_LOAD(client->is_late);
 }
 
 static bool cold_limits_output(const struct shard *shard) {
@@ -260,7 +238,7 @@ size_t cold_budget_share_bytes_max(const struct shard *shard) {
 /* Suspending a subscriber or a monitor would not slow its messages down. */
 bool cold_budget_paces(const struct shard *shard, const struct conn *conn) {
     return cold_limits_output(shard) && conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_monitor &&
-           !conn->is_internal && !conn->is_primary && !cold_budget_is_stalled(conn);
+           !conn->is_internal && !conn->is_primary && !cold_budget_is_late(conn);
 }
 
 static bool cold_client_is_linked(const struct cold_client *client) {
@@ -300,6 +278,14 @@ static void cold_client_publish(const struct shard *shard, struct cold_client *c
                                             : COLD_NO_POSITION);
 }
 
+static void cold_client_lease(const struct shard *shard, struct cold_client *client) { /* I3 */
+    const struct conn *conn = client->conn;
+    client->due_bytes =
+        cold_sent_bytes(conn) + (uint64_t)MIN_OF(cold_unsent_bytes(conn), cold_limit_bytes(shard));
+    client->leased_ns = shard->cold_budget->clock_ns;
+    RELAXED_STORE(client->is_late, false);
+}
+
 void cold_budget__note_reply(struct shard *shard, struct conn *conn) {
     struct cold_client *client = cold_client_find(conn);
     if (!cold_client_is_linked(client)) {
@@ -307,8 +293,7 @@ void cold_budget__note_reply(struct shard *shard, struct conn *conn) {
             return;
         client = cold_client_get(conn);
         conn->in_flight++;
-        client->sent_bytes = cold_sent_bytes(conn);
-        client->progress_ms = client->linked_ms = shard->host.now_ms;
+        cold_client_lease(shard, client);
         link_push_back(&shard->cold_budget->clients, &client->link);
     }
     cold_client_publish(shard, client);
@@ -334,50 +319,33 @@ bool cold_budget__suspend(struct shard *shard, struct conn *conn) {
     return client->is_suspended;
 }
 
-/* Charges these unsent bytes, except those of a slow client (I3). Shards may overfill that eighth together. */
-static void cold_client_charge(struct shard *shard, struct cold_client *client, int64_t bytes) {
-    struct cold_budget_shared *shared = shard->server->cold_budget;
-    int64_t slow = 0;
-    if (bytes != 0 && shard->host.now_ms - client->linked_ms >= COLD_SLOW_MS) {
-        int64_t others = RELAXED_LOAD(shared->slow_bytes) - client->slow_bytes;
-        bool fits = others == 0 || others + bytes <= cold_part_of_memory(shard, COLD_SLOW_DIVISOR, 0);
-        slow = fits ? bytes : MIN_OF(bytes, client->slow_bytes);
+/* Renews or ends the lease. Returns true if the client is late (I3). */
+static bool cold_client_check_lease(const struct shard *shard, struct cold_client *client) {
+    struct conn *conn = client->conn;
+    if (cold_unsent_bytes(conn) == 0 || cold_sent_bytes(conn) >= client->due_bytes)
+        cold_client_lease(shard, client);
+    int64_t age_ms = (shard->cold_budget->clock_ns - client->leased_ns) / NS_PER_MS;
+    if (age_ms >= COLD_READ_AHEAD_MS)
+        conn_read_ahead(conn); /* I5 */
+    if (age_ms >= COLD_REPLY_LEASE_MS && !RELAXED_LOAD(client->is_late)) {
+        RELAXED_STORE(client->is_late, true);
+        client->due_bytes = cold_sent_bytes(conn) + (uint64_t)cold_unsent_bytes(conn);
+        conn_schedule_flush(conn); /* which applies maxmemory-clients */
     }
-    if (slow != client->slow_bytes)
-        RELAXED_ADD(shared->slow_bytes, slow - client->slow_bytes);
-    if (bytes - slow != client->charged_bytes)
-        RELAXED_ADD(shared->returned_bytes, client->charged_bytes - (bytes - slow));
-    client->slow_bytes = slow;
-    client->charged_bytes = bytes - slow;
+    return RELAXED_LOAD(client->is_late);
 }
 
 /* May free the connection. */
 static void cold_client_review(struct shard *shard, struct cold_client *client) {
     struct conn *conn = client->conn;
-    int64_t unsent = cold_unsent_bytes(conn);
-    if (unsent == 0 || cold_sent_bytes(conn) != client->sent_bytes) {
-        client->sent_bytes = cold_sent_bytes(conn);
-        client->progress_ms = shard->host.now_ms;
-    }
-    int64_t idle_ms = shard->host.now_ms - client->progress_ms;
-    if (idle_ms >= COLD_READ_AHEAD_MS)
-        conn_read_ahead(conn); /* I5 */
-    if (idle_ms >= COLD_STALL_MS && !RELAXED_LOAD(client->is_stalled)) {
-        int64_t age_ms = io_stream_delivery_age_ms(shard->io, &conn->stream);
-        idle_ms = MIN_OF(idle_ms, age_ms);
-        client->progress_ms = shard->host.now_ms - idle_ms;
-    }
-    bool is_stalled = idle_ms >= COLD_STALL_MS;
-    if (is_stalled != RELAXED_LOAD(client->is_stalled)) {
-        RELAXED_STORE(client->is_stalled, is_stalled);
-        if (is_stalled && client->charged_bytes + client->slow_bytes != 0)
-            RELAXED_STORE(shard->server->cold_budget->stalled_ms, shard->host.now_ms); /* I8 */
-        conn_schedule_flush(conn); /* which applies maxmemory-clients */
-    }
+    bool is_late = cold_client_check_lease(shard, client);
     bool expects_replies = !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL;
     bool stays = !conn->close_asap && (cold_has_much_output(shard, conn) || expects_replies) &&
-                 (is_stalled || cold_budget_paces(shard, conn));
-    cold_client_charge(shard, client, is_stalled || !stays ? 0 : MAX_OF(unsent - cold_small_bytes(shard), 0));
+                 (is_late || cold_budget_paces(shard, conn));
+    int64_t bytes = is_late || !stays ? 0 : MAX_OF(cold_unsent_bytes(conn) - cold_small_bytes(shard), 0);
+    if (bytes != client->charged_bytes)
+        RELAXED_ADD(shard->server->cold_budget->returned_bytes, client->charged_bytes - bytes);
+    client->charged_bytes = bytes;
     if (!stays)
         link_remove(&client->link);
     cold_client_publish(shard, client);
@@ -388,7 +356,7 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
     }
     if (stays)
         return;
-    RELAXED_STORE(client->is_stalled, false);
+    RELAXED_STORE(client->is_late, false);
     conn_release(conn, 1);
 }
 
@@ -407,19 +375,6 @@ static bool cold_is_behind_client(const struct shard *shard, const struct cold_c
            position != RELAXED_LOAD(client->due_position) &&
            position != RELAXED_LOAD(client->passed_position) &&
            !key_locks_is_awaited(&shard->locks, charge->waiter);
-}
-
-/* I8. A transaction also has locks on other shards, whose queues cannot be seen from here. */
-static bool cold_is_overdue(const struct shard *shard, const struct cold_charge *charge) {
-    if (key_locks_has_shard_lock(&shard->locks) &&
-        io_now_ns(shard->io) - charge->since_ns >= COLD_SHARD_WAIT_MS * NS_PER_MS)
-        return true;
-    const struct lock_waiter *waiter = charge->waiter;
-    if (waiter == NULL || !waiter->is_running || shard->host.now_ms - waiter->entered_ms < COLD_KEY_WAIT_MS ||
-        RELAXED_LOAD(shard->server->cold_budget->stalled_ms) <= waiter->entered_ms)
-        return false;
-    bool is_transaction = charge->group != NULL && charge->reader == NULL;
-    return is_transaction || key_locks_is_awaited(&shard->locks, waiter);
 }
 
 /* A part that stops waiting finishes later, so this order of the loads cannot count it twice. */
@@ -443,12 +398,10 @@ static bool cold_may_admit_whole(const struct shard *shard, const struct cold_ch
         RELAXED_STORE(pool->admitted_ns, now_ns);
         return true;
     }
-    bool is_overdue = charge->waiter != NULL && cold_is_overdue(shard, charge); /* I8 */
-    _Atomic int64_t *turn_ns = is_overdue ? &pool->overdue_ns : &pool->admitted_ns;
-    int64_t last_ns = RELAXED_LOAD(*turn_ns);
-    int64_t pause_ms = is_complete || is_overdue ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
+    int64_t last_ns = RELAXED_LOAD(pool->admitted_ns);
+    int64_t pause_ms = is_complete ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
     return now_ns - MAX_OF(last_ns, charge->since_ns) >= pause_ms * NS_PER_MS &&
-           atomic_compare_exchange_strong(turn_ns, &last_ns, now_ns);
+           atomic_compare_exchange_strong(&pool->admitted_ns, &last_ns, now_ns);
 }
 
 /* Parks all that the charge's group has asked for, and returns true, unless the group must wait (I6). */
@@ -504,14 +457,6 @@ void cold_budget__end_group(struct shard *shard, struct claim_group *group) {
     RELAXED_ADD(cold_pool_of(shard, group)->parked_bytes, -atomic_exchange(&group->parked_bytes, 0));
 }
 
-/* I9. A charge above the whole amount is granted alone. */
-static bool cold_try_take_urgent(const struct shard *shard, int64_t bytes) {
-    _Atomic int64_t *urgent_bytes = &shard->server->cold_budget->urgent_bytes;
-    int64_t taken = RELAXED_LOAD(*urgent_bytes);
-    return (taken == 0 || taken + bytes <= cold_limit_bytes(shard)) &&
-           atomic_compare_exchange_strong(urgent_bytes, &taken, taken + bytes);
-}
-
 /* Even a small charge may exceed the whole allowance, if maxmemory was lowered while it waited. */
 static bool cold_fits_allowance(const struct shard *shard, const struct cold_charge *charge) {
     int64_t granted = shard->cold_budget->lanes[charge->lane].granted_bytes;
@@ -527,8 +472,6 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
     struct cold_budget *budget = shard->cold_budget;
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
-    if (charge->lane == COLD_LANE_URGENT)
-        return cold_try_take_urgent(shard, bytes);
     if (charge->lane != COLD_LANE_LARGE)
         return cold_fits_allowance(shard, charge);
     if (!budget->has_ticket)
@@ -551,8 +494,6 @@ static void cold_give_back(struct shard *shard, enum cold_lane lane, int64_t byt
     dcheck(shard->cold_budget->lanes[lane].granted_bytes >= 0);
     if (lane == COLD_LANE_LARGE && bytes != 0)
         RELAXED_ADD(shard->server->cold_budget->returned_bytes, bytes);
-    if (lane == COLD_LANE_URGENT && bytes != 0)
-        RELAXED_ADD(shard->server->cold_budget->urgent_bytes, -bytes);
 }
 
 /* Takes a new or held charge as far towards its lane as it may go. Returns true if it may enter the lane. Without
@@ -578,7 +519,6 @@ static bool cold_advance(struct shard *shard, struct cold_charge *charge, bool i
 /* Grants or queues a charge. Returns true if it is granted. */
 static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
     struct link *waiting = &shard->cold_budget->lanes[charge->lane].waiting;
-    charge->since_ns = io_now_ns(shard->io);
     bool is_granted = link_is_empty(waiting) && cold_has_room(shard, charge);
     if (is_granted)
         cold_grant(shard, charge);
@@ -591,7 +531,7 @@ enum cold_answer cold_budget_ask(struct shard *shard, struct cold_charge *charge
     charge->stage = COLD_STAGE_CLIENT;
     bool is_large = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard);
     if (is_large)
-        charge->lane = charge->is_urgent ? COLD_LANE_URGENT : COLD_LANE_LARGE;
+        charge->lane = COLD_LANE_LARGE;
     else
         charge->lane = charge->keeps_values ? COLD_LANE_KEEPERS : COLD_LANE_READS;
     if (cold_advance(shard, charge, charge->may_be_refused || link_is_empty(&shard->cold_budget->held)))
@@ -662,8 +602,7 @@ void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool h
 
 bool cold_budget_has_promoted(const struct shard *shard) {
     const struct cold_budget_lane *lanes = shard->cold_budget->lanes;
-    return lanes[COLD_LANE_KEEPERS].promoted_bytes != 0 || lanes[COLD_LANE_LARGE].promoted_bytes != 0 ||
-           lanes[COLD_LANE_URGENT].promoted_bytes != 0;
+    return lanes[COLD_LANE_KEEPERS].promoted_bytes != 0 || lanes[COLD_LANE_LARGE].promoted_bytes != 0;
 }
 
 void cold_budget_settle(struct shard *shard) {
@@ -688,21 +627,11 @@ bool cold_budget_needs_owner(const struct shard *shard) {
     return cold_budget_has_work(shard) && !link_is_linked(&shard->cold_budget->poll.link);
 }
 
-/* Grants a large charge out of turn (I8). */
-static void cold_grant_overdue(struct shard *shard, struct cold_charge *charge) {
-    if (cold_has_ticket(shard->cold_budget, charge))
-        shard->cold_budget->has_ticket = false;
-    else
-        RELAXED_ADD(shard->server->cold_budget->asked_bytes, (int64_t)charge->bytes);
-    link_remove(&charge->link);
-    cold_grant(shard, charge);
-}
-
-/* Visits all charged clients, all held charges and the large ones that wait. The pause after it limits its part of the
- * CPU time. */
+/* Visits all charged clients and all held charges. The pause after it limits its part of the CPU time. */
 static void cold_review(struct shard *shard, int64_t now_ns) {
     struct cold_budget *budget = shard->cold_budget;
-    budget->next_review_ns = now_ns;
+    budget->clock_ns += MIN_OF(now_ns - budget->reviewed_ns, COLD_CLOCK_STEP_MS * NS_PER_MS);
+    budget->next_review_ns = budget->reviewed_ns = now_ns;
     LINK_FOR_EACH_SAFE (struct cold_client, client, &budget->clients, link) {
         budget->next_review_ns += COLD_REVIEW_NS;
         cold_client_review(shard, client);
@@ -713,15 +642,6 @@ static void cold_review(struct shard *shard, int64_t now_ns) {
             continue;
         link_remove(&charge->link);
         (void)cold_enter_lane(shard, charge);
-    }
-    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->lanes[COLD_LANE_LARGE].waiting, link) {
-        budget->next_review_ns += COLD_REVIEW_NS;
-        bool is_paced = !key_locks_has_shard_lock(&shard->locks) &&
-                        now_ns - budget->overdue_ns < COLD_SHARD_WAIT_MS * NS_PER_MS; /* I8 */
-        if (is_paced || !cold_fits_allowance(shard, charge) || !cold_is_overdue(shard, charge))
-            continue;
-        budget->overdue_ns = now_ns;
-        cold_grant_overdue(shard, charge);
     }
 }
 
@@ -764,8 +684,6 @@ bool cold_budget_is_idle(const struct server *server) {
         for (unsigned lane = 0; lane < COLD_LANE_COUNT; lane++)
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
-    must(atomic_load(&server->cold_budget->slow_bytes) == 0);
-    must(atomic_load(&server->cold_budget->urgent_bytes) == 0);
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
     return cold_pooled_bytes(server) == 0;
 }

@@ -23,7 +23,6 @@ enum cold_lane {
     COLD_LANE_READS,   /* small, and given back as soon as the request has run */
     COLD_LANE_KEEPERS, /* small, of a request that may promote or lend its values */
     COLD_LANE_LARGE,
-    COLD_LANE_URGENT, /* large, of a primary's write */
     COLD_LANE_COUNT,
 };
 
@@ -37,7 +36,6 @@ struct cold_charge {
     bool
         may_be_refused; /* with an open-ended `group`: the request has locks, so it must not wait for admission */
     bool keeps_values; /* the request may promote or lend its values */
-    bool is_urgent;    /* the primary's write: it never waits for slow readers */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */
@@ -56,7 +54,7 @@ struct cold_charge {
     bool counts_for_client; /* `bytes` is part of the coming_bytes of `reader` */
     int64_t shard_bytes;    /* counted in cold_budget.parked_bytes */
     int64_t group_bytes;    /* counted in claim_group.asked_bytes */
-    int64_t since_ns;       /* when it began to wait for admission or its lane, or became ready */
+    int64_t since_ns;       /* when it began to wait for admission, or became ready */
     struct link link;
 };
 
@@ -64,13 +62,9 @@ struct cold_charge {
 struct cold_budget_shared {
     alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
-    _Atomic int64_t slow_bytes;   /* the replies of slow clients, which nothing waits for */
-    _Atomic int64_t urgent_bytes; /* granted in COLD_LANE_URGENT */
-    _Atomic int64_t stalled_ms;   /* monotonic: when a client with charged replies last became stalled */
     struct cold_pool {
         _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
         _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */
-        _Atomic int64_t overdue_ns;   /* when an overdue one was last admitted out of turn */
     } pools[2];                       /* the second is for open-ended groups */
 };
 
@@ -87,9 +81,10 @@ struct cold_budget {
     struct link held;     /* charges that wait for their client or for admission, oldest first */
     struct link ready;    /* charges with a lease, in the order of its end */
     struct link clients;  /* the connections of this shard that have much output to send */
-    int64_t next_review_ns;
-    int64_t overdue_ns; /* when a charge was last granted out of turn */
-    struct task poll;   /* a delayed task that only ends the shard's sleep */
+    int64_t reviewed_ns, next_review_ns;
+    /* Times the leases of replies. A long pause between two reviews hardly counts, since nothing is sent during it. */
+    int64_t clock_ns;
+    struct task poll; /* a delayed task that only ends the shard's sleep */
 };
 
 void cold_budget_init(struct cold_budget *budget);
@@ -148,7 +143,7 @@ void cold_budget_park(struct shard *shard, int64_t bytes);
 size_t cold_budget_used_bytes(const struct shard *shard);
 
 /* True if the budget slows the connection down when its replies pile up, so that no limit has to close it. That holds
- * for an ordinary client until it stops reading. On any shard. */
+ * for an ordinary client unless it is late. On any shard. */
 bool cold_budget_paces(const struct shard *shard, const struct conn *conn);
 
 /* ---- on the shard of a connection ---- */
@@ -181,8 +176,8 @@ static inline bool cold_budget_may_suspend(const struct shard *shard, const stru
 /* True if the connection's output is charged to the budget, in place of maxmemory. */
 bool cold_budget_covers(const struct conn *conn);
 
-/* True if the client has stopped reading its replies. Its connection and its requests then wait only for it. */
-bool cold_budget_is_stalled(const struct conn *conn);
+/* True if the client has not read its replies in time. Its connection and its requests then wait only for it. */
+bool cold_budget_is_late(const struct conn *conn);
 
 void cold_budget__end_group(struct shard *shard, struct claim_group *group);
 

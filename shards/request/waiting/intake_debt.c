@@ -139,7 +139,7 @@ static bool debt_is_paid(struct intake_conn *c) {
 static bool debt_awaits_peer(const struct shard *shard, const struct conn *conn) {
     if (link_is_linked(&conn->paused_link))
         return !conn->is_waiting_for_turn;
-    return reply_order_is_idle(&conn->order) || cold_budget_is_stalled(conn) ||
+    return reply_order_is_idle(&conn->order) || cold_budget_is_late(conn) ||
            (reply_order_is_filled(&conn->order, conn->order.head) && shard->intake->awaits_replicas);
 }
 

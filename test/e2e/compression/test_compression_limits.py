@@ -122,37 +122,16 @@ def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at
         assert next(replies) and client("DBSIZE") == len(keys) and all(replies)
 
 
-@pytest.mark.axes("way", "command")
-@pytest.mark.parametrize("way, command", [("mget", "EXPIRE k:1 1000"), pytest.param("mget", "RM 0 MATCH none*", marks=pytest.mark.slow),
-                                          pytest.param("lent", "EXPIRE k:1 1000", marks=pytest.mark.slow)])
-def test_a_command_does_not_wait_for_each_client_that_never_reads(new_server, way, command):
-    """A reply counts as its client's memory once that has stalled. So this memory tells for how many stalls the command has waited.
-    On a busy machine, the first few clients stall while the others are still being served."""
-    server, client, keys = start(new_server, 3)
-    readers = [server.client() for _ in range(16)]
-    for reader in readers:
-        commands = [("PING",), *READS[way](keys[:16])]
+@pytest.mark.axes("way")
+@pytest.mark.parametrize("way", ["mget", pytest.param("lent", marks=pytest.mark.slow)])
+def test_replies_that_nobody_reads_leave_the_budget(new_server, way):
+    server, client, keys = start(new_server, 3, count=16)
+    for reader in [server.client() for _ in range(3)]:
+        commands = [("PING",), *READS[way](keys)]
         reader.send_raw(b"".join(encode(*each) if isinstance(each, tuple) else encode(each) for each in commands))
         assert reader.sock.recv(7) == b"+PONG\r\n"
-    assert not isinstance(server.client(timeout=60)(*command.split()), Error)
-    assert stat(client, "mem_clients_normal") < 10 * 16 * MIB
-
-
-@pytest.mark.slow
-def test_a_command_does_not_wait_for_the_admission_of_requests_for_other_keys(new_server):
-    """One of them is admitted every 100 ms. As above, the memory of clients tells how many have stalled meanwhile."""
-    server, client, keys = start(new_server, 3, count=6 * 16)
-    pairs = [[f"{{a}}{i}", f"{{b}}{i}"] for i in range(200)]
-    assert client("CONFIG", "SET", "compression-min-idle-seconds", 0) == "OK"
-    assert all(client("MSET", a, VALUE[:MIB // 4], b, VALUE[:MIB // 4]) == "OK" for a, b in pairs)
-    wait_for_stat(client, "compression_values", len(keys) + 2 * len(pairs))
-    for own in [keys[at:at + 16] for at in range(0, len(keys), 16)] + pairs:
-        reader = server.client()
-        reader.send_raw(encode("PING") + encode("MGET", *own))
-        assert reader.sock.recv(7) == b"+PONG\r\n"
-    assert server.client(timeout=60)("EXPIRE", pairs[-1][0], 1000) == 1
-    assert stat(client, "mem_clients_normal") < 3 * 16 * MIB
-    server.kill()
+    assert client("GET", keys[0]) == VALUE
+    wait_until(lambda: stat(client, "mem_clients_normal") > 2 * 16 * MIB)
 
 
 def test_a_script_borrows_compressed_values_without_stopping_the_shards(new_server):
