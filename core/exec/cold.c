@@ -116,7 +116,7 @@ const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struc
     return error == REPLY_ERR_FLASH_UNREADABLE && use != COLD_REPLAY && cold_try_evict(key) ? NULL : error;
 }
 
-const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *key, bool is_write,
+const struct reply_err *cold_read_lent(const struct exec *x, const struct lent_key *key,
                                        struct entry **copy_out) {
     *copy_out = NULL;
     if (key->read_error != NULL)
@@ -124,14 +124,20 @@ const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *ke
     must(key->is_unread);
     unsigned options = COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED) |
                        (x->lent->late_keys != NULL ? COLD_MAY_WAIT : 0);
-    const struct reply_err *error = store_read(x->engine, key->entry, options, copy_out);
-    if (error == NULL && is_write) {
-        struct entry *value = store_take(x->engine, key->entry, true, NULL);
-        value->flags |= key->entry->flags & ENTRY_FLAG_LOCAL;
-        entry_free(key->entry);
-        key->entry = value;
-    }
-    return error;
+    return store_read(x->engine, key->entry, options, copy_out);
+}
+
+void cold_promote_lent(const struct exec *x, struct lent_key *key) {
+    struct entry *value = store_take(x->engine, key->entry, true, NULL);
+    value->flags |= key->entry->flags & ENTRY_FLAG_LOCAL;
+    entry_free(key->entry);
+    key->entry = value;
+}
+
+/* A value on flash is lent unread only if there is no room for it. Otherwise its owner has counted the read. */
+void cold_note_lent_read(const struct exec *x, struct lent_key *key) {
+    if (entry_is_compressed(key->entry) && store_note_hit(x->engine, key->entry, COLD_OPEN))
+        cold_promote_lent(x, key);
 }
 
 struct entry *cold_take(const struct cold_key *key) {
@@ -164,7 +170,7 @@ const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) {
 }
 
 void cold_note_read(struct cold_key *key) {
-    if (entry_is_compressed(key->entry) && store_note_hit(key->engine, key->entry, COLD_READ))
+    if (store_note_hit(key->engine, key->entry, COLD_OPEN))
         cold_promote(key);
 }
 
@@ -279,7 +285,7 @@ static const struct reply_err *cold_prepare_name(const struct exec *x, struct by
         struct entry *copy;
         bool is_cold =
             lent != NULL && cold_is_live_stub(x, lent->entry) && (lent->is_unread || lent->read_error);
-        return is_cold ? cold_read_lent(x, lent, false, &copy) : NULL;
+        return is_cold ? cold_read_lent(x, lent, &copy) : NULL;
     }
     struct cold_key key;
     if (!cold_find_stub(x, name, &key))

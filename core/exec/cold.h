@@ -30,6 +30,7 @@ enum cold_use {
     COLD_READ,
     COLD_WRITE,
     COLD_REPLAY, /* a command from the AOF or the primary, for which no limit applies */
+    COLD_OPEN,   /* like COLD_READ, unless a use of this copy has been counted already */
     COLD_INDEX,  /* a read outside a command (read_ahead.h) */
 };
 
@@ -192,7 +193,7 @@ static inline void cold_end_command(const struct exec *x) {
         cold__finish_command(x);
 }
 
-/* Counts a read of a compressed value that cold_read has just output, and promotes the value if it is hot. */
+/* Counts a read of a value that cold_read has just output, and promotes the value if it is hot. */
 void cold_note_read(struct cold_key *key);
 
 /* In a global transaction, which cannot wait for the device: reads the values of keys that the command will open,
@@ -203,9 +204,11 @@ void cold_read_together(const struct exec *x, const struct bytes *names, size_t 
  * the result and *copy_out are both NULL. After a copy was output, cold_take and cold_promote may follow. */
 const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struct entry **copy_out);
 
-/* Like cold_read, for a lent key whose entry is a stub. With `is_write`, the value replaces that entry. */
-const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *key, bool is_write,
+/* Like cold_read, cold_promote and cold_note_read, for a lent key whose entry is a stub. */
+const struct reply_err *cold_read_lent(const struct exec *x, const struct lent_key *key,
                                        struct entry **copy_out);
+void cold_promote_lent(const struct exec *x, struct lent_key *key);
+void cold_note_lent_read(const struct exec *x, struct lent_key *key);
 
 /* Gives the copy that has just been read. */
 struct entry *cold_take(const struct cold_key *key);

@@ -92,13 +92,17 @@ enum key_use { KEY_USE_LOOK, KEY_USE_READ, KEY_USE_WRITE };
  * to be missing. Only an undeclared key can fail here (I1 of cold.h), which stops the command. */
 ATTR_NOINLINE static bool key_load(struct key_view *kv, enum key_use use) {
     struct exec *x = kv->x;
-    bool is_write = use == KEY_USE_WRITE;
+    bool is_write = use == KEY_USE_WRITE, is_hit = use == KEY_USE_READ && !x->is_no_touch;
     if (x->command == NULL || !cold_needs_values(x->command, x->argc, x->argv))
         return true;
     if (kv->lent != NULL) {
-        const struct reply_err *error = cold_read_lent(x, kv->lent, is_write, &kv->entry);
+        const struct reply_err *error = cold_read_lent(x, kv->lent, &kv->entry);
         if (error != NULL)
             exec_fail(x, error);
+        else if (is_write)
+            cold_promote_lent(x, kv->lent);
+        else if (is_hit)
+            cold_note_lent_read(x, kv->lent);
         return error == NULL;
     }
     struct cold_key key = {key_engine(kv), kv->ks, kv->hash, kv->entry};
@@ -107,7 +111,7 @@ ATTR_NOINLINE static bool key_load(struct key_view *kv, enum key_use use) {
         exec_fail(x, error);
     else if (kv->entry != NULL && is_write)
         cold_promote(&key);
-    else if (kv->entry != NULL && use == KEY_USE_READ && !x->is_no_touch)
+    else if (kv->entry != NULL && is_hit)
         cold_note_read(&key);
     x->has_hidden_key |= kv->entry == NULL;
     return kv->entry != NULL;

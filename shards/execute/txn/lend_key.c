@@ -114,6 +114,7 @@ void lend_key_return(struct shard *shard, const struct request *r, struct lent_k
         part_clock_note_expiry(engine, key->hash, deadline_ms);
     if (UNLIKELY(key->is_copy))
         lend_key_drop_copy(engine, key);
+    may_be_changed |= key->is_unread; /* even a read may have promoted the value */
     if (key->entry && may_be_changed && r->to.coordinator != shard->index)
         key->entry = defrag_adopt(key->entry);
     if (key->entry && may_be_changed)

@@ -53,6 +53,7 @@ struct fetched_value {
     struct mem_exemption exemption; /* of the copy (I3) */
     int db;                         /* with a copy: that of the record */
     bool is_collection;
+    bool has_hit;         /* see COLD_OPEN */
     bool may_be_borrowed; /* it was read while no command was interrupted, so possibly by one */
 };
 
@@ -538,8 +539,9 @@ static void ops_make_room(struct cold_tier *cold) {
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
     struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
-    if (value_is_in_use(tier_of(cold), value))
+    if (value_is_in_use(tier_of(cold), value) || (use == COLD_OPEN && value->has_hit))
         return false;
+    value->has_hit = true;
     const struct tier_read *read = value_find_read(tier_of(cold), value);
     const struct tier_record joined = {.db = value->db}; /* a split value has the digests of its pieces */
     const struct tier_record *record = tier_location_is_split(value->location)  ? &joined

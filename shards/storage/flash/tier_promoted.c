@@ -185,7 +185,7 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
         tier_location_is_split(location) && promoted_note_split_use(tier, location, value_bytes);
     bool is_promoted = tier_spill__may_promote(tier, is_recent);
     engine->counters[COUNTER_flash_hits]++;
-    engine->counters[COUNTER_flash_read_hits] += use == COLD_READ;
+    engine->counters[COUNTER_flash_read_hits] += use == COLD_READ || use == COLD_OPEN;
     engine->counters[COUNTER_flash_promotions] += is_promoted;
     if (record == NULL || !(is_promoted || is_write))
         return is_promoted;

@@ -235,8 +235,7 @@ bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
          eviction_peek_total_bytes(own) + own->limit_bytes / MEMORY_MARGIN_DIVISOR > own->limit_bytes))
         return false;
     return limit == 0 || total + margin < limit ||
-           (is_wanted && total < limit + margin / 2 && !tier__is_broken(tier) &&
-            !tier_write__is_over_limit(tier));
+           (is_wanted && total < limit + margin / 2 && !tier__is_broken(tier));
 }
 
 bool tier_spill__is_overrun(const struct tier *tier) {

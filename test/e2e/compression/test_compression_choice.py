@@ -103,6 +103,16 @@ def test_a_second_read_or_a_write_makes_a_value_plain(new_server):
     assert client("MGET", "k:0", "k:1", "k:2") == [records(3)[0], records(3)[1] + b"x", records(3)[2]]
 
 
+def test_one_script_expands_a_value_only_twice(new_server):
+    client = new_server(shards=3, args=AT_ONCE).client()
+    write(client, records(6))
+    wait_for_stat(client, "compression_values", 6)
+    set_idle_seconds(client, 3600)
+    assert client("EVAL", "for i = 0, 599 do redis.call('STRLEN', 'k:' .. i % 6) end", 0) is None
+    assert stat(client, "compression_values") == 0 and stat(client, "compression_expanded") < 30
+    assert has(client, records(6))
+
+
 def test_every_type_reads_and_dumps_as_before(new_server):
     client = new_server(shards=2, args=AT_ONCE | {"compression-enabled": "no"}).client()
     for kind in TYPES:

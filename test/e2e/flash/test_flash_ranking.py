@@ -10,6 +10,7 @@ import pytest
 from support.pipelines import run_all
 from support.placement import client_on, keys_of
 from support.resp import info_dict
+from support.similar_values import AT_ONCE
 from support.wait import wait_until
 
 NOISE = random.Random(0).randbytes(1 << 20)
@@ -24,7 +25,7 @@ def start(new_server):
 
 
 def stat(client, name):
-    return float(info_dict(client("INFO", "flash", "stats"))[name])
+    return float(info_dict(client("INFO", "flash", "compression", "stats"))[name])
 
 
 run = functools.partial(run_all, depth=10)
@@ -110,6 +111,44 @@ def test_a_load_does_not_spend_the_write_limit(start):
     client = server.start(args={"flash-write-limit": "240mb"}).client()  # 10 MiB at once
     fill(client, "new", 300, 16_000)
     assert client("DBSIZE") == 1800
+
+
+READ_ALL = "for _, key in ipairs({}) do redis.call('HGET', key, 'f') end"
+BORROW_ALL = READ_ALL.format("ARGV") + " redis.call('EXISTS', math.random(1e6))"  # so that its keys cannot be predicted
+READERS = {
+    "plain": lambda keys: [("HGET", key, "f") for key in keys],
+    "multi": lambda keys: ["MULTI", *(("HGET", key, "f") for key in keys), "EXEC"],
+    "lent": lambda keys: [("EVAL_RO", READ_ALL.format("KEYS"), len(keys), *keys)],
+    "borrowed": lambda keys: [("EVAL", BORROW_ALL, 0, *keys)],
+    "readonly": lambda keys: [("EVAL_RO", BORROW_ALL, 0, *keys)],
+    "sort": lambda _: ["SORT_RO ids BY sort:*->f GET sort:*->f ALPHA"],
+    "global": lambda _: ["MULTI", "DBSIZE", "SORT_RO ids BY global:*->f GET global:*->f ALPHA", "EXEC"],
+    "search": lambda _: ["FT.SEARCH index *"],
+}
+
+
+@pytest.mark.parametrize("store", ["compression", "flash", "flash over its write limit"])
+def test_a_hot_value_returns_whoever_reads_it(start, new_server, store):
+    client = (new_server(shards=3, args=AT_ONCE) if store == "compression" else start("noeviction", shards=3)).client()
+    keys = {reader: [f"{reader}:{i}" for i in range(5)] for reader in READERS}
+    run(client, [("RPUSH", "ids", *range(5)), *(("HSET", key, "f", NOISE[:5000] * 4, "n", 1) for own in keys.values() for key in own)])
+    if store == "compression":
+        wait_until(lambda: stat(client, "compression_values") == 5 * len(READERS))
+        assert client("CONFIG", "SET", "compression-min-idle-seconds", 3600) == "OK"
+    else:
+        assert client("CONFIG", "SET", "maxmemory", 1) == "OK"
+        wait_until(lambda: stat(client, "flash_keys") == 5 * len(READERS))
+        assert client("CONFIG", "SET", "maxmemory", "8mb", "maxmemory-policy", "allkeys-lru") == "OK"
+        fill(client, "other", 200, 50_000)
+    if store == "flash over its write limit":
+        assert client("CONFIG", "SET", "flash-write-limit", "1mb") == "OK"
+        wait_until(lambda: fill(client, "new", 20, 50_000) or stat(client, "flash_dropped"))
+    assert client.do("FT.CREATE index PREFIX 1 search: SCHEMA n NUMERIC") == "OK"
+    wait_until(lambda: client.do("FT.SEARCH index @n:[1,1] LIMIT 0 0") == [5])
+    counter = "compression_expanded" if store == "compression" else "flash_reads"
+    for reader, commands in READERS.items():
+        costs = (cost(client, counter, commands(keys[reader])) for _ in range(100))
+        assert next(costs) > 0 and 0 in costs, reader
 
 
 def test_a_full_server_does_not_grow_when_keys_are_deleted_and_written_again(start):
