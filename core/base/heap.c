@@ -101,6 +101,7 @@ struct heap {
     size_t retained_bytes_max;
     /* The idle pages of `pages` and of `fit` that heap_release_idle has yet to return. */
     size_t releasable_pages, releasable_fit_pages;
+    size_t active_peak_bytes; /* raised only before pages are freed, so it may be below the current size */
     alignas(CACHE_LINE_BYTES) struct heap_class classes[CLASS_COUNT];
     /* A stack of this heap's blocks that other heaps' users have freed (I4). */
     alignas(CACHE_LINE_BYTES) struct ck_stack remote_frees;
@@ -424,6 +425,10 @@ size_t heap_retained_bytes(const struct heap *heap) {
     return (heap->pages.dirty_pages + heap->fit.dirty_pages) * PAGE_HEAP_PAGE_BYTES;
 }
 
+static size_t heap_active_bytes(const struct heap *heap) {
+    return (heap->pages.used_pages + heap->fit.used_pages) * PAGE_HEAP_PAGE_BYTES;
+}
+
 /* Releases the free pages above the limit, from the part of the heap that has more of them. */
 static void heap_limit_retained(struct heap *heap) {
     while (heap_retained_bytes(heap) > heap->retained_bytes_max) {
@@ -438,6 +443,7 @@ static void heap_limit_retained(struct heap *heap) {
 
 ATTR_NOINLINE static void slab_free(struct heap *heap, struct page_span *slab) {
     struct heap_class *c = slab->size_class;
+    heap->active_peak_bytes = MAX_OF(heap->active_peak_bytes, heap_active_bytes(heap));
     link_remove(&slab->link);
     c->slab_count--;
     if (c->surplus_blocks != 0)
@@ -453,6 +459,7 @@ ATTR_NOINLINE static void slab_free(struct heap *heap, struct page_span *slab) {
 ATTR_NOINLINE static void heap_free_without_slab(struct heap *heap, void *block, bool is_remote) {
     size_t bytes = heap_block_bytes(block);
     bool is_counted = heap_is_counted(block);
+    heap->active_peak_bytes = MAX_OF(heap->active_peak_bytes, heap_active_bytes(heap));
     *heap_sum(heap, is_counted && !is_remote) -= bytes;
     if (bytes <= SLAB_BLOCK_BYTES_MAX)
         class_of(heap, bytes, is_counted)->fit_count--;
@@ -644,13 +651,18 @@ void heap_purge(struct heap *heap) {
 /* ---- inspection ---- */
 
 struct heap_stats heap_stats(const struct heap *heap) {
-    size_t active = (heap->pages.used_pages + heap->fit.used_pages) * PAGE_HEAP_PAGE_BYTES;
+    size_t active = heap_active_bytes(heap);
     return (struct heap_stats){
         .allocated = heap->counted_bytes + heap->other_bytes, /* I7 */
         .active = active,
+        .active_peak = MAX_OF(heap->active_peak_bytes, active),
         .resident = active + heap_retained_bytes(heap) + heap->pages.metadata_bytes,
         .reclaimable = heap->surplus_bytes + fit_heap_reclaimable_bytes(&heap->fit),
     };
+}
+
+void heap_reset_peak(struct heap *heap) {
+    heap->active_peak_bytes = 0;
 }
 
 void heap_check(const struct heap *heap) {

@@ -23,6 +23,7 @@ struct heap;
 struct heap_stats {
     size_t allocated;   /* blocks in use, including those awaiting heap_collect or in the block cache */
     size_t active;      /* pages that hold such blocks */
+    size_t active_peak; /* the highest `active` since heap_reset_peak */
     size_t resident;    /* active pages, free pages not yet returned to the operating system, and metadata */
     size_t reclaimable; /* active pages that moving blocks could free */
 };
@@ -133,6 +134,9 @@ void heap_purge(struct heap *heap);
 
 /* Reads the heap's running sums. O(1). */
 struct heap_stats heap_stats(const struct heap *heap);
+
+/* Lowers active_peak to the current value of `active`. */
+void heap_reset_peak(struct heap *heap);
 
 /* Asserts all invariants. O(spans + free blocks). */
 void heap_check(const struct heap *heap);

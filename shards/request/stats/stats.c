@@ -25,6 +25,7 @@
  * at the last reset. */
 #include "shards/request/stats/stats.h"
 
+#include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -435,5 +436,7 @@ void stats_reset(struct shard *shard) {
     stats->writes_before = shard->host.writes;
     stats->protocol_errors_before = shard->host.protocol_errors;
     memset(shard->engine.counters, 0, sizeof shard->engine.counters);
+    if (shard->engine.heap != NULL)
+        heap_reset_peak(shard->engine.heap);
     databases_reset_counters(&shard->engine);
 }
