@@ -3,7 +3,7 @@
 import pytest
 
 from applications.harness import APPLICATIONS, SHARD_COUNTS, running
-from support.counts import stop_count
+from support.counts import rollback_count, stop_count
 
 pytestmark = pytest.mark.slow
 
@@ -30,15 +30,13 @@ def start_server(request, new_server):
 
 @pytest.mark.parametrize("name", [pytest.param(name, marks=() if row.is_in_ci else pytest.mark.long_tools) for name, row in APPLICATIONS.items()])
 def test_application(start_server, name, tiered):
-    """No command of an application stops all shards. A script that is rolled back after 50 ms does, which a busy machine can
-    cause in any one run."""
-    def stops_shards():
-        application, server = installed(name), start_server()
-        with running(application, server.port) as step:
-            step("features")
-            step("work", tiered(20, application.count))
-        return server.shards > 1 and stop_count(server.client()) != 0
-    assert not all(stops_shards() for _ in range(3))
+    """Only a script that has been rolled back may stop all shards. It does so after 50 ms, which depends on the
+    scheduler, so bench/compare/application_costs.py counts those stops."""
+    application, server = installed(name), start_server()
+    with running(application, server.port) as step:
+        step("features")
+        step("work", tiered(20, application.count))
+    assert server.shards == 1 or stop_count(client := server.client()) <= rollback_count(client)
 
 
 @pytest.mark.long_tools

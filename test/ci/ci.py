@@ -575,6 +575,12 @@ def stage_model(tier, tally):
     check(tally, PYTHON, "bench/model/model.py", "table", "--shards", "4")
 
 
+def stage_bounds(tier, tally):
+    """Resident memory, times and rollbacks stay within their bounds, on an idle machine"""
+    build("release", tier, "basalt-server")
+    check(tally, PYTHON, "bench/memory/bounds.py")
+
+
 def pytest_stage(summary, *arguments, marks="not long_tools", **env):
     """Returns a stage that runs pytest against the release build."""
     def stage(tier, tally):
@@ -662,7 +668,8 @@ STAGES = {
               stage_soak_shapes, stage_soak_operator),
     "encodings": pytest_stage("Values around every threshold of the encodings, to and from all peers",
                               "test/generators/test_formats.py", "-n0", BASALT_LONG="10"),
-    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_recount, stage_tenant_costs, stage_shard_costs, stage_model),
+    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_recount, stage_tenant_costs, stage_shard_costs, stage_model,
+              stage_bounds),
     **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
 }
 IDLE_BUILDS = ("asan", "tsan", "fuzz")

@@ -15,13 +15,13 @@ import time
 from generators.search import Check, Finding, death_of
 from generators.session import LAST_REPLY, NOW_SECONDS, Abandoned, Lab, plain
 from support.databases import MIB, dbstats
+from support.placement import one_key_per_shard
 from support.resp import Closed, info_dict
-from support.wait import let_time_pass
+from support.wait import let_time_pass, wait_until
 
 ERROR_MAX = 0.02
 SLACK_BYTES = 3072  # for each shard, whose keyspace has a few structures of fixed size
 INDEX_SLACK_BYTES = 8192  # for each shard and search index, whose definition counts only towards maxmemory; a long one gets more
-RUN_PAUSES_SECONDS = (0.002, 0.002, 0.25)  # one for each run that a finding needs; the last is longer than a tick
 SHARD_COUNTS = (4, 64)
 EPISODE_BYTES, COPIES_MAX = 1 << 19, 64
 AGED_COPIES_MAX, CLONES_MAX = 8, 40  # COPY makes the clones, which is much faster than repeating the steps
@@ -58,6 +58,14 @@ def settled(server, db, pause_seconds):
     return figures[:2]
 
 
+def await_ticks(server):
+    """Only a tick deletes an expired key that nobody reads. After the second round, each shard has run a whole tick."""
+    for seconds in (1, 2):
+        server.do(("SELECT", EMPTY_DB), *(("SET", key, 1, "PX", 1) for key in one_key_per_shard(server.shards)), "SELECT 0")
+        server.set_clock(server.now_seconds + seconds)
+        wait_until(lambda: f"db{EMPTY_DB}" not in info_dict(server.admin("INFO", "keyspace")))
+
+
 def recount(server, db, pause_seconds):
     """Flushes the database. Returns the bytes that were counted for it, those that have been freed, and whether they differ too much."""
     server.do(("SELECT", EMPTY_DB), "FLUSHDB SYNC", "SELECT 0")  # any such command releases spare buffers, which must not look like data
@@ -92,7 +100,7 @@ class Recount(Check):
         return command.is_data and command.may_write and command.name not in OWN_COMMANDS
 
     def start(self):
-        self.fresh = self.lab.start(2, QUIET | {"databases": EMPTY_DB + 1})
+        self.fresh = self.lab.start(2, QUIET | {"databases": EMPTY_DB + 1, "hz": 100})
 
     def episode(self, generator):
         steps = [step for step in generator.setup if step.command.name not in OWN_COMMANDS] + generator.body(self.length, self.is_focus)
@@ -105,14 +113,6 @@ class Recount(Check):
     # ---- one episode in an empty database ----
 
     def judge(self, steps):
-        """A wrong size shows in every run. A timer that frees a spare buffer during the flush shows only in some.
-        The field names of deleted hashes are garbage that counts for no database. A tick frees them, and so does the flush."""
-        for pause_seconds in RUN_PAUSES_SECONDS:
-            if (finding := self.judge_once(steps, pause_seconds)) is None:
-                break
-        return finding
-
-    def judge_once(self, steps, pause_seconds):
         self.copies, copies = 0, 0
         self.fresh.empty()
         with self.lab.session(self.fresh) as session:
@@ -120,7 +120,8 @@ class Recount(Check):
                 more = min(3 * copies or 1, COPIES_MAX - copies)
                 session.run([step for copy in range(copies, copies + more) for step in copy_of(steps, b":%d" % copy)])
                 copies += more
-        counted, freed, is_wrong = recount(self.fresh, 0, pause_seconds)
+        await_ticks(self.fresh)  # they free the field names of deleted hashes, which count for no database
+        counted, freed, is_wrong = recount(self.fresh, 0, 0.002)
         self.copies = max(1, copies * EPISODE_BYTES // max(freed, 1))
         if not is_wrong:
             return None

@@ -20,7 +20,6 @@ import traceback
 from generators.shape_requests import Command, Request, create, delete, grow, read_part, read_ttl, read_whole, rename_and_return, send, shrink
 from generators.shapes import KIB, MIB
 from support import flash
-from support.memory import has_sanitizer, status_bytes
 from support.resp import Closed, Error, info_dict
 from support.server import Server
 from support.wait import let_time_pass, wait_until
@@ -29,7 +28,7 @@ PIPELINE_BYTES, PIPELINE_REQUESTS = MIB, 500
 READER_KEYS_MAX = 4000  # their requests fit into a socket's buffer
 SLOW_BYTES_PER_SECOND = 60 * MIB
 FULL_FILE_SHARE_MIN = 0.4
-RESIDENT_EXTRA_MB = 16 + 30  # the program, and shifting sizes; see docs/guides/CACHE.md
+ACTIVE_EXTRA_MB = 30  # for shifting sizes; see docs/guides/CACHE.md
 PEAKS = {"cold keys": "flash_keys", "compressed values": "compression_values", "dictionaries": "compression_dictionaries"}
 REPORTED_FIELDS = ("used_memory", "used_memory_rss", "mem_clients_normal", "evicted_keys", "evicted_clients", "health_status",
                    "flash_status", "flash_keys", "flash_live_bytes", "flash_capacity_bytes", "flash_movable_bytes",
@@ -158,9 +157,8 @@ class Round(contextlib.ExitStack):
                 raise Finding("blocking read", f"the {node.role} has waited {fields['flash_unexpected_reads']} times for the device while it served clients")
             used = int(fields["used_memory"]) - int(fields["mem_not_counted_for_evict"])
             used_max = 1.25 * self.ram + 2 * self.added_bytes
-            resident = 0 if has_sanitizer() else status_bytes(node, "VmHWM")
-            resident_max = 1.3 * self.ram + 4 * self.request_bytes + (RESIDENT_EXTRA_MB + node.shards) * MIB
-            for name, size, size_max in ("used memory", used, used_max), ("resident memory", resident, resident_max):
+            active_max = 1.3 * self.ram + 4 * self.request_bytes + (ACTIVE_EXTRA_MB + node.shards) * MIB
+            for name, size, size_max in ("used memory", used, used_max), ("active pages", int(fields["allocator_active"]), active_max):
                 if size > size_max:
                     raise Finding(name, f"the {node.role} has {size / MIB:.1f} MiB, and may have {size_max / MIB:.1f}")
 

@@ -1,32 +1,33 @@
-"""The resident memory of a server."""
+"""The memory of a server, by its own counters. Resident memory depends on the scheduler, and is left to bench/memory."""
 
 import contextlib
 import functools
 import re
 from pathlib import Path
 
+from support.resp import info_number
 from support.server import program_under_test
 
 
 @functools.cache
 def has_sanitizer():
+    """Such a server has no heaps, so its allocator_ fields are 0."""
     return re.search(rb"__[at]san_init", Path(program_under_test()).read_bytes()) is not None
-
-
-@functools.cache
-def counts_coverage():
-    """The counters of such a server are resident too, and it is many times slower."""
-    return b"__llvm_profile" in Path(program_under_test()).read_bytes()
-
-
-def status_bytes(server, field):
-    return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) * 1024
 
 
 @contextlib.contextmanager
 def growth_below(server, limit):
-    before = status_bytes(server, "VmRSS")
-    Path(f"/proc/{server.process.pid}/clear_refs").write_text("5")  # resets VmHWM
+    """Bounds the sum of the shards' peaks, even if they come at different times. Resets the server's statistics."""
+    with server.client() as client:
+        assert client("CONFIG", "RESETSTAT") == "OK"
+        before = info_number(client, "allocator_active")
     yield
-    growth = status_bytes(server, "VmHWM") - before
-    assert growth < limit or has_sanitizer() or counts_coverage(), f"resident memory has grown by {growth:,} bytes, and may by {limit:,}"
+    with server.client() as client:
+        growth = info_number(client, "allocator_active_peak") - before
+    assert growth < limit, f"the heaps have grown by {growth:,} bytes, and may by {limit:,}"
+
+
+@functools.cache
+def counts_coverage():
+    """Such a server is many times slower."""
+    return b"__llvm_profile" in Path(program_under_test()).read_bytes()

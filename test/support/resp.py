@@ -346,6 +346,11 @@ def info_dict(text):
     return dict(line.split(":", 1) for line in lines if ":" in line and not line.startswith("#"))
 
 
+def info_number(client, field):
+    """An integer field of INFO."""
+    return int(info_dict(client("INFO"))[field])
+
+
 def quote(args):
     """A command as one line, for messages."""
     return " ".join(shlex.quote(a.decode("latin-1") if isinstance(a, bytes) else str(a)) for a in args)

@@ -81,7 +81,7 @@ def assert_closed_after_a_second(control, non_reading):
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 1") == "OK"
     started_at = time.monotonic()
     flood(non_reading, b"GET big\r\n", 30)
-    wait_until(lambda: control("CLIENT", "LIST", "ID", number) == b"", seconds=20)
+    wait_until(lambda: control("CLIENT", "LIST", "ID", number) == b"")
     assert time.monotonic() - started_at > 0.9
 
 

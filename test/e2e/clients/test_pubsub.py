@@ -225,10 +225,10 @@ def test_redis_py(server):
     subscriber = connection.pubsub()
     subscriber.subscribe("a")
     subscriber.psubscribe("b*")
-    assert [subscriber.get_message(timeout=5)["type"] for _ in range(2)] == ["subscribe", "psubscribe"]
+    assert [subscriber.get_message(timeout=30)["type"] for _ in range(2)] == ["subscribe", "psubscribe"]
     connection.publish("a", "one")
     connection.publish("bb", "two")
-    assert [subscriber.get_message(timeout=5)["data"] for _ in range(2)] == [b"one", b"two"]
+    assert [subscriber.get_message(timeout=30)["data"] for _ in range(2)] == [b"one", b"two"]
     subscriber.close()
     connection.close()
 

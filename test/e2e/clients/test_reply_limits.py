@@ -7,8 +7,8 @@ import contextlib
 
 import pytest
 
-from support.memory import growth_below, has_sanitizer, status_bytes
-from support.resp import Client, Closed, Error, encode
+from support.memory import growth_below, has_sanitizer
+from support.resp import Client, Closed, Error, encode, info_number
 from support.wait import wait_until
 
 LIMITS = {"client-output-buffer-limit": "normal 1mb 0 0", "maxmemory-clients": "4mb"}
@@ -204,7 +204,7 @@ def test_the_end_of_an_unread_reply_does_not_keep_a_deleted_value_alive(new_serv
     with Client(path=path) as reader:
         reader.send("GET", "key")
         receive(reader, len(b"$%d\r\n" % len(value)) + len(value) - end_bytes)
-        before = status_bytes(server, "VmRSS")
+        before = info_number(client, "allocator_allocated")
         assert client("DEL", "key") == 1
-        wait_until(lambda: status_bytes(server, "VmRSS") < before - len(value) // 2 or has_sanitizer())
+        wait_until(lambda: info_number(client, "allocator_allocated") < before - len(value) // 2 or has_sanitizer())
         assert receive(reader, end_bytes) == value[-end_bytes:]

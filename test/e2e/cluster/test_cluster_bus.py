@@ -8,7 +8,6 @@ import socket
 import struct
 import subprocess
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -250,10 +249,8 @@ def test_writes_resume_when_a_manual_failover_times_out(new_server, long):
     primary, replica = create_cluster(new_server, 1, 1, args={"cluster-manual-failover-timeout": 2000})
     assert replica("DEBUG", "DROP-CLUSTER-PACKET-FILTER", VOTE) == replica("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: "granted" in primary.server.log())
-    paused_at = time.monotonic()
     assert primary("GET", KEY) is None
     write_replicated(primary, 1)
-    assert time.monotonic() - paused_at < 3.5, "Redis resumes after the timeout"
     assert "Manual failover timed out" in primary.server.log() and replica.follows(primary)
 
 

@@ -94,7 +94,7 @@ def test_a_refused_key_stays_and_nothing_reaches_another_database(new_server):
 @pytest.mark.axes("other")
 @pytest.mark.parametrize("other", ["SLOWLOG LEN", ("EVAL_RO", "return redis.call('DBSIZE')", 0)], ids=["administrative", "retried"])
 def test_a_transaction_does_not_wait_for_its_own_migration(new_server, other):
-    client, target = new_server(shards=4, args={"slowlog-log-slower-than": -1}).client(timeout=10), new_server()
+    client, target = new_server(shards=4, args={"slowlog-log-slower-than": -1}).client(), new_server()
     client("SET", "k", "v")
     assert client.pipeline("MULTI", migrate(target, "KEYS", "k"), other, "EXEC")[-1] == ["OK", 0]
     assert (client("SET", "k", "w"), target.client()("GET", "k")) == ("OK", b"v")

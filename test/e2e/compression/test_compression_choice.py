@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from support.memory import has_sanitizer, status_bytes
+from support.memory import has_sanitizer
 from support.resp import Error
 from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, ON, OVERFULL, TRAINED, has, noise, overfill, records, start_compressed,
                                     stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
@@ -267,12 +267,13 @@ def test_the_saving_reaches_resident_memory(new_server):
     if has_sanitizer():
         pytest.skip("a sanitizer has its own allocator")
     server = new_server(shards=2, args=ON)
-    client, empty = server.client(), status_bytes(server, "VmRSS")
+    client = server.client()
+    empty = stat(client, "allocator_resident")
     for prefix in "abc":
         write(client, records(OVERFULL), f"k:{prefix}")
-    plain = status_bytes(server, "VmRSS") - empty
+    plain = stat(client, "allocator_resident") - empty
     set_idle_seconds(client, 0)
-    wait_until(lambda: status_bytes(server, "VmRSS") - empty < 0.45 * plain)
+    wait_until(lambda: stat(client, "allocator_resident") - empty < 0.45 * plain)
 
 
 def test_a_database_that_is_swapped_behind_the_first_review_is_not_missed(new_server):

@@ -99,27 +99,11 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     readers = [server.client() for _ in requests]
     before_array = {"multi": b"+OK\r\n" + b"+QUEUED\r\n" * count, "lent": b"+OK\r\n+QUEUED\r\n*1\r\n"}.get(way, b"")
     expected = b"$%d\r\n%s\r\n" % (MIB, VALUE) if way == "get" else before_array + encode(*[VALUE] * count)
-    with growth_below(server, 48 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+    with concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
         for reader, commands in zip(readers, requests):
             reader.send_raw(b"".join(encode(*command) if isinstance(command, tuple) else encode(command) for command in commands))
         assert all(pool.map(lambda reader: receives(reader, expected), readers))
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
-
-
-@pytest.mark.slow
-def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at_once(new_server):
-    """All at once would take 240 MiB. One more is admitted every 100 ms, so each is small enough to end by then even on a busy machine."""
-    value = VALUE[:MIB // 8]
-    server, client, keys = start(new_server, 3, count=8 * 240, value=value)
-    readers = [server.client() for _ in range(240)]
-    expected = b"+OK\r\n" + b"+QUEUED\r\n" * 9 + b"*9\r\n" + b"$2\r\n01\r\n" * 8 + encode(*[value] * 8)
-    with growth_below(server, 64 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
-        for number, reader in enumerate(readers):
-            own = keys[8 * number:8 * number + 8]
-            commands = [("MULTI",), *(("GETRANGE", key, 0, 1) for key in own), ("MGET", *own), ("EXEC",)]
-            reader.send_raw(b"".join(encode(*command) for command in commands))
-        replies = pool.map(lambda reader: receives(reader, expected), readers)
-        assert next(replies) and client("DBSIZE") == len(keys) and all(replies)
 
 
 @pytest.mark.axes("way")

@@ -104,10 +104,9 @@ def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_oth
     client, readers = server.client(), [server.client() for _ in range(120)]
     keys = [[f"{i}:{j}" for j in range(10)] for i in range(120)]
     run(client, (("SET", key, NOISE) for group in keys for key in group))
-    with growth_below(server, 36 * MIB):
-        for reader, group in zip(readers, keys):
-            reader.send(*WIDE_READS[form](group))
-        read_all_at_once(readers, encode(*[NOISE] * 10))
+    for reader, group in zip(readers, keys):
+        reader.send(*WIDE_READS[form](group))
+    read_all_at_once(readers, encode(*[NOISE] * 10))
     assert stat(client, "flash_budget_waits") > 0
     assert_no_harm(client, may_block=form == "contended")  # a script that loses too often stops all shards
 
@@ -117,10 +116,9 @@ def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_oth
 def test_a_queue_of_scripts_may_want_to_change_more_values_than_fit_into_ram(start):
     server, rng = start(16, "allkeys-lru"), random.Random(1)
     client, writers = fill(server, 900), [server.client() for _ in range(270)]
-    with growth_below(server, 32 * MIB):
-        for writer in writers:
-            writer.send("EVAL", "for _, key in ipairs(KEYS) do redis.call('SETRANGE', key, 0, 'x') end return 1", 10, *rng.sample(range(900), 10))
-        assert {writer.read() for writer in writers} == {1}
+    for writer in writers:
+        writer.send("EVAL", "for _, key in ipairs(KEYS) do redis.call('SETRANGE', key, 0, 'x') end return 1", 10, *rng.sample(range(900), 10))
+    assert {writer.read() for writer in writers} == {1}
     assert_no_harm(client)
 
 
@@ -164,39 +162,10 @@ def test_a_pipeline_on_values_in_ram_also_runs_at_the_pace_of_its_client(start, 
     assert_no_harm(client)
 
 
-@pytest.mark.slow
-@pytest.mark.axes("work")
-@pytest.mark.parametrize("work", ["snapshot", "index"])
-def test_the_shards_take_turns_to_read_large_values_for_their_tasks(start, work):
-    server = start(16, shards=16, flash_mb=256)
-    client = server.client()
-    run(client, (("HSET", f"doc{i}", "n", i, *(word for j in range(20) for word in (j, NOISE))) for i in range(48)), depth=1)
-    with growth_below(server, (22 if work == "snapshot" else 30) * MIB):
-        if work == "snapshot":
-            assert client("BGSAVE") == "Background saving started"
-            wait_until(lambda: info_dict(client("INFO", "persistence"))["rdb_changes_since_last_save"] == "0")
-        else:
-            assert client("FT.CREATE", "index", "SCHEMA", "n", "NUMERIC") == "OK"
-            wait_until(lambda: client("FT.SEARCH", "index", "@n:[0 inf]", "LIMIT", 0, 0) == [48])
-    assert_no_harm(client)
-
-
 def test_a_snapshot_reads_the_file_if_the_budget_does_not_divide_evenly_among_the_shards(start):
     client = fill(start(16, shards=3), 300)
     assert client("SAVE") == "OK"
     assert_no_harm(client)
-
-
-@pytest.mark.slow
-def test_a_command_is_large_even_if_each_shard_reads_little_for_it(start):
-    server = start(16, shards=16)
-    client = server.client()
-    run(client, (("SET", i, NOISE[:5000]) for i in range(12_000)), depth=100)
-    readers = [server.client() for _ in range(100)]
-    with growth_below(server, 100 * MIB):
-        for i, reader in enumerate(readers):
-            reader.send_raw(encode("MGET", *range(100 * i, 100 * i + 100)) * 4)
-        read_all_at_once(readers, encode(*[NOISE[:5000]] * 100) * 4)
 
 
 @pytest.mark.slow

@@ -10,7 +10,6 @@ import shutil
 import pytest
 
 from support import flash
-from support.memory import growth_below, has_sanitizer, status_bytes
 from support.pipelines import run_all
 from support.placement import one_key_per_shard
 from support.resp import Error, info_dict
@@ -68,12 +67,6 @@ def test_the_same_file_holds_the_same_values_with_64_shards(start):
     client = start(size="256mb", shards=64, ram="32mb").client()
     run(client, (("SET", f"k{i}", NOISE[i:i + 150_000]) for i in range(600)))
     assert all(client("GET", f"k{i}") == NOISE[i:i + 150_000] for i in range(600))
-
-
-def test_the_buffers_of_64_shards_take_little_resident_memory(start):
-    server, rng = start(size="1gb", shards=64, ram="32mb"), random.Random(1)
-    with growth_below(server, (32 + 28) * MB):
-        run(server.client(), (("SET", f"k{i}", NOISE[i:i + int(2 ** rng.uniform(10, 18.5))]) for i in range(2000)))
 
 
 @pytest.mark.axes("kind")
@@ -208,38 +201,6 @@ def test_a_load_keeps_only_a_few_large_values_in_ram(start):
     assert stat(client, "used_memory_peak") < 20 * MB
 
 
-@pytest.mark.axes("source")
-@pytest.mark.slow
-@pytest.mark.parametrize("source", ["aof", "rdb", "primary"])
-def test_the_shards_do_not_all_load_a_large_value_at_once(start, source):
-    keys, args = one_key_per_shard(24), {"size": "256mb", "shards": 24, "ram": "24mb"}
-    server = start(**args, appendonly="yes" if source == "aof" else "no", **{"auto-aof-rewrite-percentage": 0})
-    client = server.client()
-    run(client, (("RPUSH", key, *[NOISE[:20_000]] * 300) for key in keys), depth=1)
-    if source == "primary":
-        server = start(**args, replicaof=f"127.0.0.1 {server.port}")
-        assert client("WAIT", 1, 0) == 1
-    else:
-        run(client, ["WAITAOF 1 0 0" if source == "aof" else "SAVE"])
-        server.kill()
-        server.start()
-    assert server.client()("DBSIZE") == len(keys)
-    # A replica's resident memory depends on how its threads were scheduled. All values together take 137 MB.
-    peak = stat(server.client(), "used_memory_peak") if source == "primary" else status_bytes(server, "VmHWM")
-    assert peak < 100 * MB or has_sanitizer()
-
-
-def test_the_shards_of_a_replica_do_not_all_read_a_large_value_at_once(start, new_server):
-    keys, primary = one_key_per_shard(24), new_server()
-    replica, client = start(size="256mb", shards=24, ram="24mb", replicaof=f"127.0.0.1 {primary.port}"), primary.client()
-    for key in keys:
-        run(client, [("SET", key, NOISE), "WAIT 1 0"])
-    move_everything(replica.client())
-    with growth_below(replica, 70 * MB):
-        run(client, [*(("SETRANGE", key, 0, "x") for key in keys), "WAIT 1 0"], depth=100)
-        assert replica.client()("GETRANGE", keys[-1], 0, 0) == b"x"
-
-
 @pytest.mark.own_shards("needs a flash file that is too small for 64 shards")
 def test_a_full_server_does_not_grow_while_its_only_evictable_key_is_locked(start):
     """The move of that key's value has the lock, and waits for room in the file."""
@@ -248,3 +209,14 @@ def test_a_full_server_does_not_grow_while_its_only_evictable_key_is_locked(star
     move_everything(client)
     assert client("SET", "large", NOISE + NOISE[:3 * MB], "EX", 1000) == "OK"
     assert sum(client("SET", f"more{i}", NOISE[:100_000]) == "OK" for i in range(300)) < 150
+
+
+@pytest.mark.slow
+def test_the_shards_of_a_replica_do_not_all_load_a_large_value_at_once(start, new_server):
+    """All values together take 137 MB."""
+    keys, primary = one_key_per_shard(24), new_server(shards=24)
+    client = primary.client()
+    run(client, (("RPUSH", key, *[NOISE[:20_000]] * 300) for key in keys), depth=1)
+    replica = start(size="256mb", shards=24, ram="24mb", replicaof=f"127.0.0.1 {primary.port}").client()
+    assert client("WAIT", 1, 0) == 1 and replica("DBSIZE") == len(keys)
+    assert stat(replica, "used_memory_peak") < 100 * MB

@@ -1,6 +1,6 @@
 """Large values are shared instead of copied, and output limits act while a reply is built.
 
-The memory bounds follow Redis 8.8.0 on the same input, as growth of the peak resident set over the server with its data."""
+The memory bounds follow Redis 8.8.0 on the same input, as growth of the heaps over the server with its data."""
 
 import contextlib
 import random
@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from support.memory import growth_below, status_bytes
+from support.memory import growth_below
 from support.resp import encode, info_dict
 from support.wait import wait_until
 
@@ -174,14 +174,13 @@ def test_subscribers_share_a_message(fresh):
 
 def test_a_length_header_reserves_nothing(fresh):
     control = fresh.client()
-    clients = [fresh.client() for _ in range(20)]
-    numbers = [client("CLIENT", "ID") for client in clients]
-    before = status_bytes(fresh, "VmSize"), info(control, "used_memory")
-    for client, number in zip(clients, numbers):
-        client.send_raw(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000000\r\n" + b"x" * 100)
-        wait_until(lambda: client_field(control, number, "qbuf") == 100)
-    assert status_bytes(fresh, "VmSize") - before[0] < 2000 * MB
-    assert info(control, "used_memory") - before[1] < MB
+    before = info(control, "used_memory")
+    with growth_below(fresh, 20 * MB):
+        for client in [fresh.client() for _ in range(20)]:
+            number = client("CLIENT", "ID")
+            client.send_raw(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000000\r\n" + b"x" * 100)
+            wait_until(lambda: client_field(control, number, "qbuf") == 100)
+    assert info(control, "used_memory") - before < MB
 
 
 def test_large_arguments_count_together_towards_the_query_limit(server):

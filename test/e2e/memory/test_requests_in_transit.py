@@ -43,7 +43,7 @@ def test_many_clients_search_at_once(new_server):
     clients = [server.client() for _ in range(4 * SHARDS)]
     assert clients[0].do("FT.CREATE index SCHEMA text TEXT") == "OK"
     assert [client("PING") for client in clients] == ["PONG"] * len(clients)
-    with stall.stalled(server, SHARDS - 1), growth_below(server, 300 * MB):
+    with growth_below(server, 300 * MB), stall.stalled(server, SHARDS - 1):
         for i, client in enumerate(clients):
             client.send_raw(encode("FT.SEARCH", "index", f"word{i}") + encode("HSET", i, "text", f"word{i}"))
         stall.wait_until_idle(server)

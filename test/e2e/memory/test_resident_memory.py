@@ -1,7 +1,8 @@
 """Resident memory follows used_memory: under maxmemory, after deletions, and with activedefrag.
 
 The cases come from production reports, scaled down. Redis 8.8.0 stays within 1.12 of maxmemory, returns deleted data to
-the operating system, and compacts sparse data to about 1.1 times its size. RSS is growth over the idle server."""
+the operating system, and compacts sparse data to about 1.1 times its size. The bounds are on the growth of allocator_resident,
+the pages that the heaps have not returned. heap_test.c checks that they really return them."""
 
 from pathlib import Path
 
@@ -25,13 +26,13 @@ class Node:
         self.client = server.client()
         if info_dict(self.client("INFO", "memory"))["mem_allocator"] == "libc":
             pytest.skip("sanitizers have their own allocator")
-        self.slack = MB + server.shards * MB // 4  # stacks, buffers and code that the first commands touch
-        self.idle = {name: self.info(name) for name in ("used_memory", "used_memory_rss")}
+        self.slack = MB + server.shards * MB // 4  # buffers, and the first slabs of each size
+        self.idle = {name: self.info(name) for name in ("used_memory", "allocator_resident")}
 
     def info(self, name):
         return int(info_dict(self.client("INFO", "memory", "stats"))[name])
 
-    def growth(self, name="used_memory_rss"):
+    def growth(self, name="allocator_resident"):
         return self.info(name) - self.idle[name]
 
     def run(self, commands):

@@ -41,7 +41,7 @@ def start_without_waiting(server, **changes):
     def connect():
         assert server.is_alive(), server.log()
         with contextlib.suppress(OSError):
-            return server.client(timeout=20)
+            return server.client()
 
     return wait_until(connect)
 

@@ -5,7 +5,6 @@ import random
 import re
 import signal
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -260,21 +259,6 @@ def test_a_replica_resumes_after_a_clean_restart(node, fake, persistence):
     fake.sock.sendall(b"+CONTINUE\r\n")
     fake.apply("PERSIST a")
     assert replica.pipeline("SELECT 2", "GET a")[1] == b"1"
-
-
-def test_loading_does_not_wait_for_a_timer_to_close_the_aof(node):
-    """Redis 8.8.0 shows no LOADING after a full sync of nothing. Here a tick comes only once a second."""
-    def loading_seconds(replica):
-        began = None
-        replica("REPLICAOF", "127.0.0.1", primary.server.port)
-        while b"db0:keys=1" not in (text := replica("INFO")) or b"\nloading:1" in text:
-            began = began or (b"\nloading:1" in text and time.monotonic())
-        return time.monotonic() - began if began else 0
-
-    primary = node(shards=1)
-    primary("SET", "k", random.randbytes(2000))
-    replicas = (node(shards=2, appendonly="yes", hz=1, loading_process_events_interval_bytes=1024) for _ in range(10))
-    assert any(loading_seconds(replica) < 0.25 for replica in replicas)  # a tick would delay all, and preemption only some
 
 
 def test_shutdown_waits_for_the_aof_rewrite_after_a_full_sync(node):

@@ -3,7 +3,6 @@
 import random
 import time
 from concurrent import futures
-from pathlib import Path
 
 import pytest
 from support.memory import growth_below
@@ -37,7 +36,6 @@ def test_a_full_sync_needs_memory_for_one_data_set(node, shard_count):
     primary("DEBUG", "POPULATE", data_bytes // 4000, "key", 4000)
     follow(replica, primary)
     assert "started" in replica("BGSAVE")
-    Path(f"/proc/{replica.server.process.pid}/clear_refs").write_text("5")
     with growth_below(replica.server, data_bytes / 2):
         primary.pipeline("SET last 1", "DEBUG CHANGE-REPL-ID", "CLIENT KILL TYPE replica")
         wait_for_info(primary, "stats", "sync_full", 2)

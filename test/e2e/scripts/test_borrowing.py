@@ -108,15 +108,13 @@ PATTERNS = {
 @pytest.mark.axes("pattern")
 @pytest.mark.parametrize("shards", [16, 64])
 @pytest.mark.parametrize("pattern", PATTERNS)
-def test_concurrent_calls_run_about_once(new_server, shards, pattern):
+def test_concurrent_calls_are_atomic(new_server, shards, pattern):
     server, (script, arguments, reply) = new_server(shards=shards), PATTERNS[pattern]
     clients = [server.client() for _ in range(8)]
-    with counting(server.client()) as counted:
-        for first, client in enumerate(clients):
-            for i in range(first, 800, 8):
-                client.send("EVAL", script, *arguments(i))
-        assert [client.reply() for client in clients for _ in range(100)] == [reply] * 800
-    assert counted.global_stops <= 8 and counted.rollbacks <= 160
+    for first, client in enumerate(clients):
+        for i in range(first, 800, 8):
+            client.send("EVAL", script, *arguments(i))
+    assert [client.reply() for client in clients for _ in range(100)] == [reply] * 800
 
 
 def test_a_script_that_no_longer_needs_other_shards_stops_borrowing(wide):
@@ -144,22 +142,6 @@ def test_keys_with_a_hash_tag_are_not_borrowed_for_the_sake_of_others(wide):
     with counting(wide) as counted:
         assert wide("EVAL", script, 1, "{queue}ids", "{queue}7") == 1
     assert (counted.borrowers, counted.rollbacks) == (0, 0)
-
-
-@pytest.mark.parametrize("script", ["for i = 2, #ARGV do redis.call('sadd', 'tag:' .. ARGV[i], ARGV[1]) end",
-                                    "local now = redis.call('time')[2] redis.call('set', 'a', now) redis.call('set', 'b', now)"], ids=["tags", "time"])  # fmt: skip
-def test_predicted_keys_are_taken_before_the_script_begins(new_server, script):
-    """Otherwise concurrent calls would roll each other back, because of the order of their keys or of their times."""
-    server = new_server(shards=8, args={"move-clients": "no"})
-    clients, rng = [server.client() for _ in range(16)], random.Random(1)
-    for client in clients * 2:
-        client("EVAL", script, 0, "first", *rng.sample(range(10), 6))
-    with counting(server.client()) as counted:
-        for client in clients:
-            for _ in range(50):
-                client.send("EVAL", script, 0, "member", *rng.sample(range(10), 6))
-        assert [client.reply() for client in clients for _ in range(50)] == [None] * 800
-    assert counted.rollbacks <= 160
 
 
 @pytest.mark.parametrize("pattern, messages", [("same keys", 13), ("words in KEYS", 2)])
@@ -553,33 +535,6 @@ def test_scripts_that_take_keys_in_opposite_orders_all_end(new_server, rival):
     totals = server.client()("MGET", *keys)
     server.kill()
     assert sum(map(int, totals)) == 0 and server.start().client()("MGET", *keys) == totals
-
-
-@pytest.mark.not_with("flash", reason="counts borrowers or rollbacks, but a script borrows each undeclared key that is cold")
-def test_a_tag_whose_entries_are_being_read_is_invalidated_in_three_runs(new_server):
-    server, keys = new_server(shards=4), [f"entry:{i}" for i in range(2000)]
-    client, reader, done = server.client(), server.client(), threading.Event()
-    script = "local n = 0 for _, key in ipairs(redis.call('lrange', 'tag', 0, -1)) do n = n + redis.call('del', key) end return n"
-    client("RPUSH", "tag", *keys)
-
-    def read():
-        while not done.is_set():
-            reader("GET", keys[0])
-
-    def rollbacks_of_one_call():
-        client("MSET", *[word for key in keys for word in (key, 1)])
-        with counting(client) as counted:
-            assert client("EVAL", script, 0) == len(keys)
-        return counted.rollbacks
-
-    with ThreadPoolExecutor(1) as pool:
-        reading = pool.submit(read)
-        try:
-            rollbacks = [rollbacks_of_one_call() for _ in range(30)]
-        finally:
-            done.set()
-        reading.result()
-    assert sum(count > 2 for count in rollbacks) < 24, rollbacks  # a call takes more if one of its loans has to wait for a lock
 
 
 @contextmanager

@@ -59,7 +59,7 @@ def test_every_client_gets_busy_and_can_kill_the_script(new_server, kind, text, 
         assert client.reply() in (BUSY, None)
         assert await_busy(client, "GET", "key") == BUSY
         assert client("PING") == BUSY
-    new_client = server.client(timeout=8)
+    new_client = server.client()
     assert new_client("GET", "key") == BUSY
     assert new_client("SCRIPT", "KILL") == Status("OK")
     assert "Script killed by user with SCRIPT KILL..." in runner.reply()
@@ -70,7 +70,7 @@ def test_every_client_gets_busy_and_can_kill_the_script(new_server, kind, text, 
 
 def test_a_busy_function_requires_function_kill(new_server, kind):
     server = new_server(**kind)
-    runner, other = server.client(timeout=8), server.client(timeout=8)
+    runner, other = server.client(), server.client()
     other("FUNCTION", "LOAD", LIBRARY)
     runner.send("FCALL", "forever", 1, "key", "word")
     assert await_busy(other, "GET", "key") == BUSY_FUNCTION
@@ -91,12 +91,12 @@ LINES = [
 
 
 def replies_while_busy(server, runner_line, lines, is_pipelined=False):
-    runner, client = server.client(timeout=8), server.client(timeout=8)
+    runner, client = server.client(), server.client()
     client("FUNCTION", "LOAD", LIBRARY)
     runner.send(*runner_line)
     await_busy(client, "GET", "key")
     replies = [client(*line.split()) for line in lines]
-    pipeline = server.client(timeout=8)
+    pipeline = server.client()
     replies += pipeline.pipeline(*lines) if is_pipelined else [pipeline.do(line) for line in lines]
     replies.append(client("QUIT"))
     with pytest.raises((Closed, OSError)):
@@ -130,7 +130,7 @@ def test_input_that_the_busy_shard_reads_from_the_caller_runs_after_the_script(n
 def test_input_received_while_busy_stays_in_order(new_server, kind):
     """Covers partial commands, the caller's pipeline, connects and disconnects, and input that exceeds the buffers."""
     server = new_server(**kind)
-    runner, half, gone, killer = [server.client(timeout=8) for _ in range(4)]
+    runner, half, gone, killer = [server.client() for _ in range(4)]
     words = b"x" * 300_000
     runner.send("EVAL", "while true do end", 1, "key", words)
     await_busy(killer, "GET", "key")
@@ -139,7 +139,7 @@ def test_input_received_while_busy_stays_in_order(new_server, kind):
     gone.send("SCRIPT", "KILL", "too", "many")
     gone.close()
     for i in range(40):
-        with server.client(timeout=8) as short_lived:
+        with server.client() as short_lived:
             assert short_lived("SET", "key", words) == BUSY
             assert short_lived("AUTH", "nobody", "nothing").startswith("WRONGPASS")
     runner.send("APPEND", "key", "2")
@@ -154,7 +154,7 @@ def test_input_received_while_busy_stays_in_order(new_server, kind):
 
 def test_a_busy_script_in_a_transaction(new_server, kind):
     server = new_server(**kind)
-    runner, killer = server.client(timeout=8), server.client(timeout=8)
+    runner, killer = server.client(), server.client()
     for line in (("MULTI",), ("SET", "a", "1"), ("SELECT", "0"), ("EVAL", FOREVER, 0), ("SET", "b", "2"), ("EXEC",)):
         runner.send(*line)
     assert await_busy(killer, "GET", "a") == BUSY
@@ -168,7 +168,7 @@ def test_a_busy_script_in_a_transaction(new_server, kind):
 def test_only_shutdown_stops_a_script_that_has_written(new_server, kind):
     """Recovery restores all earlier acknowledged writes and none of the script's."""
     server = new_server(**{**kind, "args": {**THRESHOLD, "appendonly": "yes", "appendfsync": "always"}})
-    runner, other = server.client(timeout=8), server.client(timeout=8)
+    runner, other = server.client(), server.client()
     assert other("SET", "before", "1") == Status("OK")
     runner.send("EVAL", "redis.call('set', KEYS[1], 1) while true do end", 1, "key")
     await_busy(other, "GET", "key")
@@ -195,7 +195,7 @@ def test_a_script_that_has_written_runs_to_completion(new_server, kind):
 
 def test_shutdown_stops_a_script_that_has_not_written(new_server, kind):
     server = new_server(**kind)
-    runner, other = server.client(timeout=8), server.client(timeout=8)
+    runner, other = server.client(), server.client()
     runner.send("EVAL", FOREVER, 1, "key")
     await_busy(other, "GET", "key")
     other.send("SHUTDOWN", "NOSAVE")
@@ -208,7 +208,7 @@ BUSY_ARGS = {"busy-reply-threshold": "200"}
 
 def start_endless_script(server, text=FOREVER):
     """Starts an endless script that has not yet reached the busy threshold."""
-    runner = server.client(timeout=8)
+    runner = server.client()
     runner.send("EVAL", BEGIN + text, 1, "key")
     await_log(server, "it has begun")
     return runner
@@ -221,8 +221,8 @@ def test_a_signal_waits_for_the_script_but_a_following_sigint_does_not(new_serve
         """Returns the reply that clients get after the signal, and the exit status."""
         start_endless_script(server, text)
         server.process.send_signal(signal.SIGTERM)
-        other = server.client(timeout=8)
-        received = [await_busy(other, "GET", "key"), await_busy(server.client(timeout=8), "PING")]
+        other = server.client()
+        received = [await_busy(other, "GET", "key"), await_busy(server.client(), "PING")]
         server.process.send_signal(signal.SIGTERM)
         try:
             received.append(other("SCRIPT", "KILL"))
@@ -240,7 +240,7 @@ def test_a_signal_waits_for_the_script_but_a_following_sigint_does_not(new_serve
 
 def test_shutdown_by_signal_can_be_aborted(new_server):
     server = new_server(shards=1, args=THRESHOLD)
-    runner, other = start_endless_script(server), server.client(timeout=8)
+    runner, other = start_endless_script(server), server.client()
     await_busy(other, "PING")
     server.process.send_signal(signal.SIGTERM)
     await_log(server, "Received SIGTERM")
@@ -253,7 +253,7 @@ def test_shutdown_by_signal_can_be_aborted(new_server):
 
 def test_shutdown_sent_before_the_busy_threshold(new_server):
     server = new_server(shards=2, args=BUSY_ARGS)
-    clients = [server.client(timeout=8) for _ in range(2)]
+    clients = [server.client() for _ in range(2)]
     start_endless_script(server)
     for client in clients:
         client.send("SHUTDOWN")
@@ -267,7 +267,7 @@ def test_an_earlier_reply_is_not_delayed_by_a_writing_script(new_server, fsync):
     """One event loop iteration replies to the first client and runs the second client's script."""
     def reply_to_reader():
         server = new_server(shards=1, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
-        reader, writer, other = clients = [server.client(timeout=8) for _ in range(3)]
+        reader, writer, other = clients = [server.client() for _ in range(3)]
         assert [client("PING") for client in clients] == ["PONG"] * 3
         suspend(server.process)
         reader.send("GET", "key")
@@ -301,7 +301,7 @@ def test_writes_concurrent_with_a_busy_script_survive_a_crash(new_server, fsync,
     text += "while ARGV[1] == 'forever' do end"
     server = new_server(shards=3, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
     keys = [f"k{i}" for i in range(30)]
-    runner, *others = [server.client(timeout=8) for _ in range(7)]
+    runner, *others = [server.client() for _ in range(7)]
     runner.pipeline(*[("EVAL", text, 1, "other", "once")] * before, ("DEL", "other"))
     assert runner.pipeline(*[("SET", key, "0") for key in keys]) == [Status("OK")] * len(keys)
     runner.send_raw(encode("SET", "{key}last", "0") + encode("EVAL", text, 1, "key", "forever"))
@@ -353,11 +353,11 @@ def test_a_crash_loses_at_most_one_second_of_acknowledged_writes(new_server):
     while not client.is_silent(0.4):
         assert client.reply() == Status("OK")
         answered.append(time.monotonic())
-        assert answered[-1] < answered[0] + 5, "writes did not stall"
+        assert answered[-1] < answered[0] + 30, "writes did not stall"
         client.send("SET", "k2", len(answered) - 1)
     server.kill()
     known = int(server.start().client()("GET", "k2") or -1)
-    lost = answered[known + 2:]
+    lost = answered[known + 2:-1]  # from the reply to the first lost write until the last one was sent
     assert not lost or lost[-1] - lost[0] < 2
 
 

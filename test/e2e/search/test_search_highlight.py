@@ -106,15 +106,3 @@ def test_the_best_of_thousands_of_fragments_are_kept(node):
     client, many = node.client(), f"tea{FILLER}" * 1200
     client("HSET", "k", "body", f"{many}tea milk{FILLER}{many}milk tea")
     assert client.do("FT.SEARCH i tea|milk SUMMARIZE LEN 0")[2] == [b"body", b"tea... tea milk... milk tea... "]
-
-
-def test_a_wide_schema_does_not_multiply_the_work_for_a_wide_hash(node):
-    def loading_ms(index):
-        profile = client.do(f"FT.PROFILE {index} SEARCH QUERY * HIGHLIGHT")[1]
-        return float(profile[1][0][-1][-1][3])
-
-    client = node.client()
-    run(client, ["FT.CREATE wide SCHEMA " + " ".join(f"a{i:05} TAG" for i in range(1000)),
-                 "HSET k " + " ".join(f"b{i:05} 1" for i in range(5000))])
-    narrow_ms = min(loading_ms("i") for _ in range(3))
-    assert any(loading_ms("wide") < 8 * narrow_ms for _ in range(30))

@@ -10,7 +10,7 @@ import socket
 import pytest
 
 from support.cluster import create_cluster
-from support.memory import growth_below, has_sanitizer, status_bytes
+from support.memory import growth_below
 from support.resp import info_dict
 from support.wait import suspend, wait_until
 
@@ -119,9 +119,9 @@ def test_a_large_answer_is_not_copied_in_one_piece(new_server):
 def test_an_idle_connection_does_not_keep_its_request(new_server):
     origin, other = create_cluster(new_server, 2)
     assert origin.client.do("FT.CREATE i SCHEMA n NUMERIC") == "OK"
-    before = status_bytes(origin.server, "VmRSS")
+    before = info(origin, "allocator_allocated")
     assert origin("FT.SEARCH", "i", "*", "PARAMS", 2, "unused", "x" * (40 << 20), "DIALECT", 2) == [0]
-    wait_until(lambda: status_bytes(origin.server, "VmRSS") - before < 20 << 20 or has_sanitizer())
+    wait_until(lambda: info(origin, "allocator_allocated") - before < 20 << 20)
     clients = other("CLIENT", "LIST").decode()  # the connection's last command may be the PING of a late probe
     assert max(map(int, re.findall(r"tot-net-in=(\d+)", clients))) > 40 << 20, clients
 

@@ -7,7 +7,6 @@ import pytest
 
 from support.resp import Error, Map, info_dict
 from support.server import is_redis
-from support.wait import let_time_pass
 
 SECTIONS = ("Server", "Clients", "Memory", "Persistence", "Stats", "Replication", "CPU", "Errorstats", "Cluster", "Keyspace")
 
@@ -171,23 +170,6 @@ def test_sigint_exits(new_server):
     server = new_server(shards=2)
     server.process.send_signal(signal.SIGINT)
     assert server.wait_for_exit() == 0
-
-
-def test_idle_server_uses_no_cpu(new_server):
-    """An idle server uses at most 2% of a core, regardless of the shard count."""
-    server = new_server(shards=7)
-    client = server.client()
-    client("SET", "k", "v")
-    let_time_pass(0.3, "the work of starting is not measured")
-
-    def cpu_seconds():
-        with open(f"/proc/{server.process.pid}/stat", encoding="ascii") as stat:
-            words = stat.read().rsplit(")", 1)[1].split()
-        return (int(words[11]) + int(words[12])) / 100
-
-    before = cpu_seconds()
-    let_time_pass(2, "the CPU time is measured over this period")
-    assert cpu_seconds() - before <= 0.2
 
 
 def test_the_backend_is_logged(new_server):

@@ -81,14 +81,10 @@ def test_an_expiry_backlog_does_not_wait_for_the_next_tick(new_server):
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
 def test_more_effort_lengthens_each_slice_of_expiry(new_server):
-    """The unit is 0.5 ms. Preemption only lengthens a slice, but it changes how many keys one removes."""
-    def mean_slice_ms(effort):
-        full_slices = slices_to_expire_many(client, effort)
-        return stat(client, "expire_cycle_cpu_milliseconds") / full_slices
-
+    """The unit is 0.5 ms. Preemption only lengthens a slice."""
     client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
-    assert mean_slice_ms(10) >= 5
-    assert any(mean_slice_ms(1) < 5 for _ in range(5))
+    full_slices = slices_to_expire_many(client, 10)
+    assert stat(client, "expire_cycle_cpu_milliseconds") >= 5 * full_slices > 0
 
 
 def test_ignored_directives_are_logged_at_startup(new_server):

@@ -195,7 +195,7 @@ def test_a_client_that_waits_for_an_administrative_transaction_can_kill_a_script
         runner.send("PING")
         killer.send("SCRIPT", "KILL")
         settle_held(second)
-    assert (killer.reply(timeout=10), len(admin.reply())) == ("OK", 1)
+    assert (killer.reply(), len(admin.reply())) == ("OK", 1)
     assert "Script killed" in runner.reply() and runner.reply() == "PONG"
 
 

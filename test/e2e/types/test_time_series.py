@@ -3,12 +3,12 @@
 import random
 import struct
 import threading
-from pathlib import Path
 
 import pytest
 
 from support.cluster import create_cluster
 from support.counts import counting
+from support.memory import growth_below
 from support.pipelines import run_all as run
 from support.placement import keys_of
 from support.replication import DEBUG, RawReplica, info, start_replica, wait_for_replicas
@@ -41,10 +41,6 @@ def describe(client):
                 found[db, key] = fields[:2], fields[4:10], fields[12:], samples
         found[db] = [row[0] for row in client.do("TS.MGET FILTER kind=(a,b)")]
     return found
-
-
-def peak_kib(status):
-    return int(status.read_text().split("VmHWM:")[1].split()[0])
 
 
 def random_writes(rng, count, ttl_ms):
@@ -418,13 +414,12 @@ def test_empty_buckets_and_rules_have_limits(new_server):
 def test_groupby_does_not_hold_the_samples(new_server, command):
     """The million samples take about 300 KB in their chunks, and would take 16 MB in an array."""
     server = new_server(shards=2)
-    client, status = server.client(), Path(f"/proc/{server.process.pid}/status")
+    client = server.client()
     run(client, ["TS.CREATE s LABELS kind a", ("TS.MADD", *(word for time in range(4000) for word in ("s", time, 1))),
                  *(("COPY", "s", f"s{i}") for i in range(249))])
-    before = peak_kib(status)
-    rows = client.do(f"{command} 130 3900 FILTER kind=a GROUPBY kind REDUCE sum")[0][-1]
+    with growth_below(server, 10_000_000):
+        rows = client.do(f"{command} 130 3900 FILTER kind=a GROUPBY kind REDUCE sum")[0][-1]
     assert rows == sorted(([time, "250"] for time in range(130, 3901)), reverse="REV" in command)
-    assert peak_kib(status) - before < 10000
 
 
 @pytest.mark.parametrize("is_saved_again", [False, True])
