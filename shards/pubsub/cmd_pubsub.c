@@ -203,7 +203,9 @@ static void propagate_message(const struct exec *x) {
                 x, (struct effect){.db = x->db, .argc = x->argc, .argv = x->argv, .is_incidental = true});
     } else if (x->is_nested ? x->undo == NULL : to->coordinator == shard->index) {
         /* With an undo log, notify_release_held does this. */
-        shard->server->hooks->publish_to_cluster(shard->server, x->command, x->argv[1], x->argv[2]);
+        shard->server->hooks->publish_to_cluster(x->host, x->command, x->argv[1], x->argv[2],
+                                                 x->is_nested ? shard_get_cause(shard)
+                                                              : pubsub_find_announcer(shard));
     }
 }
 

@@ -13,9 +13,11 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/aof.h"
 #include "net/conn_withhold.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/commit/commit.h"
+#include "shards/request/gate/gate.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
 
@@ -23,7 +25,9 @@ struct embargo {
     struct link link;
     uint64_t number;
     size_t unanswered;
+    struct DYNARRAY(struct embargo_write) writes; /* that may not be stored yet */
     struct DYNARRAY(struct receipt *) receipts;
+    void (*on_lifted)(struct shard *shard, uint64_t number); /* NULL unless it withholds the bus */
 };
 
 struct embargo_question {
@@ -43,11 +47,6 @@ struct embargo_mark {
 struct embargo_client {
     struct hashtable_node node;
     struct DYNARRAY(struct embargo_mark) marks; /* oldest first; never empty */
-};
-
-struct embargo_write {
-    unsigned shard;
-    uint64_t lsn;
 };
 
 static void embargo_run(struct shard *shard, struct reply_watch *watch);
@@ -196,15 +195,47 @@ static void embargo_add_mark(struct embargoes *embargoes, struct conn *subscribe
     DYNARRAY_PUSH(&client->marks, mark);
 }
 
-void embargo_impose(struct shard *shard, struct conn *subscriber, struct push_cause cause) {
-    if (cause.conn_id == 0 || !commit_has_store(shard->commit) || shard->engine.is_replica ||
-        atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+static void embargo_add_write(struct embargo *embargo, struct embargo_write write) {
+    struct embargo_write *last = embargo->writes.count != 0 ? &DYNARRAY_LAST(&embargo->writes) : NULL;
+    if (last != NULL && last->shard == write.shard)
+        last->lsn = MAX_OF(last->lsn, write.lsn);
+    else
+        DYNARRAY_PUSH(&embargo->writes, write);
+}
+
+static bool embargo_may_impose(const struct shard *shard) {
+    return commit_has_store(shard->commit) && !shard->engine.is_replica &&
+           !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
+}
+
+struct embargo_write embargo_name_write(struct shard *shard) {
+    return embargo_may_impose(shard) ? (struct embargo_write){shard->index, commit_use_lsn(shard->commit)}
+                                     : (struct embargo_write){};
+}
+
+void embargo_impose(struct shard *shard, struct conn *subscriber, struct embargo_subject subject) {
+    /* The message follows the reply of the subscriber's own command, which waits for the same writes. */
+    bool is_own = subject.command.conn_id == subscriber->id || subscriber->order.is_holding;
+    bool has_command = subject.command.conn_id != 0 && !is_own;
+    if ((!has_command && subject.write.lsn == 0) || !embargo_may_impose(shard))
         return;
-    /* Such a message follows the reply of the subscriber's own command, which waits for the same writes. */
-    if (cause.conn_id == subscriber->id || subscriber->order.is_holding)
-        return;
-    embargo_add_question(shard, embargo_get_open(shard), cause);
+    struct embargo *embargo = embargo_get_open(shard);
+    if (has_command)
+        embargo_add_question(shard, embargo, subject.command);
+    if (subject.write.lsn != 0)
+        embargo_add_write(embargo, subject.write);
     embargo_add_mark(&shard->receipts->embargoes, subscriber);
+}
+
+uint64_t embargo_impose_on_bus(struct shard *shard, struct push_cause cause,
+                               void (*on_lifted)(struct shard *shard, uint64_t number)) {
+    if (cause.conn_id == 0 || !embargo_may_impose(shard))
+        return 0;
+    struct embargo *embargo = embargo_get_open(shard);
+    embargo->on_lifted = on_lifted;
+    embargo_add_question(shard, embargo, cause);
+    receipt_sign(shard, receipt_issue(shard, cause)); /* I4 */
+    return embargo->number;
 }
 
 void embargo_keep(struct shard *shard, struct receipt *receipt) {
@@ -241,16 +272,35 @@ static bool embargo_lift_client(void *ctx, struct hashtable_node *node) {
     return is_free;
 }
 
+/* True while replies fail instead of waiting for the disk. New writes are then refused. */
+static bool embargo_has_disk_failed(const struct shard *shard) {
+    return (gate_is_closed(shard->server, GATE_AOF_STALL) || gate_aof_fault(shard->server) != ERR_OK) &&
+           config_aof(shard->engine.config)->appendfsync != APPENDFSYNC_ALWAYS;
+}
+
+static bool embargo_is_over(const struct shard *shard, struct embargo *embargo) {
+    for (; embargo->writes.count != 0; embargo->writes.count--) {
+        struct embargo_write write = DYNARRAY_LAST(&embargo->writes);
+        if (!commit_is_stored(shard, write.shard, write.lsn) && embargo_may_impose(shard) &&
+            !embargo_has_disk_failed(shard))
+            return false;
+    }
+    return embargo->unanswered == 0;
+}
+
 static void embargo_lift(struct shard *shard) {
     struct embargoes *embargoes = &shard->receipts->embargoes;
     struct embargo_lifting lifting = {.shard = shard};
     LINK_FOR_EACH_SAFE (struct embargo, embargo, &embargoes->imposed, link) {
-        if (embargo->unanswered != 0)
+        if (!embargo_is_over(shard, embargo))
             break;
         lifting.number = embargo->number;
         link_remove(&embargo->link);
         for (size_t i = 0; i < embargo->receipts.count; i++)
             receipt_sign_lifted(shard, embargo->receipts.items[i]);
+        if (embargo->on_lifted != NULL)
+            embargo->on_lifted(shard, embargo->number);
+        DYNARRAY_DEINIT(&embargo->writes);
         DYNARRAY_DEINIT(&embargo->receipts);
         mem_free(embargo);
     }
@@ -264,12 +314,18 @@ static void embargo_lift(struct shard *shard) {
 
 static void embargo_run(struct shard *shard, [[maybe_unused]] struct reply_watch *watch) {
     struct embargoes *embargoes = &shard->receipts->embargoes;
+    for (size_t i = 0; embargoes->open != NULL && i < embargoes->open->writes.count; i++) {
+        struct embargo_write write = embargoes->open->writes.items[i];
+        if (!commit_is_stored(shard, write.shard, write.lsn))
+            commit_request_notice(shard, write.shard, write.lsn);
+    }
     embargoes->open = NULL;
     LINK_POP_EACH (struct embargo_question, question, &embargoes->unsent, link)
         embargo_pass(shard, question->cause.coordinator, question, embargo_on_question);
     embargo_answer(shard);
     embargo_lift(shard);
     embargoes->is_due = false;
-    if (!link_is_empty(&embargoes->unreplied) || !link_is_empty(&embargoes->storing))
+    if (!link_is_empty(&embargoes->unreplied) || !link_is_empty(&embargoes->storing) ||
+        embargo_is_any(embargoes))
         embargo_schedule(shard);
 }

@@ -13,6 +13,9 @@
  *   runs the SET -- reply -> has both replies, and holds the first <---- question
  *   stores it --- notice --> answer -----------------------------------> sends the message, and signs its receipt
  *
+ * An expiry or eviction has no reply, so its event names the write, and the subscriber's shard waits for that itself.
+ * The cluster bus is withheld like a subscriber, by the shard that gives it the message.
+ *
  * An embargo never waits for the replicas' acknowledgements, and ends if the replies fail because of the disk. A
  * PUBLISH that follows no unanswered write needs none. Nor does an invalidation, which may come without a write and so
  * announces none.
@@ -26,6 +29,17 @@
 #include "shards/runtime/request.h"
 
 struct receipt;
+
+struct embargo_write {
+    unsigned shard;
+    uint64_t lsn;
+};
+
+/* What a message may announce. Either field may be all zero. */
+struct embargo_subject {
+    struct push_cause command;  /* its writes, and the earlier ones of its connection */
+    struct embargo_write write; /* one that no reply may wait for, and the earlier ones of its shard */
+};
 
 /* In shard->receipts. Fields are private. The lists are bounded by the commands in flight, because their replies wait
  * for the receipts. */
@@ -46,9 +60,17 @@ struct embargoes {
 void embargo_init(struct embargoes *embargoes);
 void embargo_deinit(struct embargoes *embargoes);
 
-/* Call before a message that `cause` has published is queued for a subscriber. A receipt must be signed afterwards.
- * Does nothing if `cause` is all zero, on a replica, and without an AOF or shard streams. */
-void embargo_impose(struct shard *shard, struct conn *subscriber, struct push_cause cause);
+/* Names the effects that the shard has just produced outside a command; all zero if none is stored anywhere. */
+struct embargo_write embargo_name_write(struct shard *shard);
+
+/* Call before a message is queued for a subscriber. A receipt must be signed afterwards. Does nothing if `subject` is
+ * all zero, on a replica, and without an AOF or shard streams. */
+void embargo_impose(struct shard *shard, struct conn *subscriber, struct embargo_subject subject);
+
+/* Like embargo_impose, for a message to the cluster bus. Returns the embargo's number, or 0 if none
+ * is needed. `on_lifted` later gets that number; a shard's numbers rise. */
+uint64_t embargo_impose_on_bus(struct shard *shard, struct push_cause cause,
+                               void (*on_lifted)(struct shard *shard, uint64_t number));
 
 /* True if output of the shard may be withheld. */
 static inline bool embargo_is_any(const struct embargoes *embargoes) {

@@ -20,6 +20,7 @@
 #include "core/config/sections/monitoring.h"
 #include "core/exec/field_event.h"
 #include "net/conn.h"
+#include "shards/pubsub/embargo.h"
 #include "shards/pubsub/event_order.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
@@ -40,6 +41,7 @@ struct notify_event {
     enum topic_kind kind;    /* for a message: channel or shard channel */
     struct push_cause cause; /* the command that has caused it */
     struct event_order_rank rank;
+    struct embargo_write write; /* of a change that no command has asked for; else all zero */
 };
 
 /* The events for one shard. */
@@ -163,13 +165,14 @@ static void notify_deliver_record(struct shard *shard, const struct notify_event
                                   struct bytes rest) {
     struct push_cause outer = shard->cause;
     shard->cause = header->cause;
-    shard->pubsub->announcer = header->rank.cause;
+    shard->pubsub->subject = (struct embargo_subject){
+        header->rank.cause.conn_id != 0 ? header->rank.cause : header->cause, header->write};
     if (header->name != NULL)
         notify_deliver(
             shard, &(struct key_event){.db = header->db, .name = header->name, .key = text, .fields = rest});
     else
         (void)pubsub_deliver(shard, header->kind, text, rest);
-    shard->pubsub->announcer = (struct push_cause){};
+    shard->pubsub->subject = (struct embargo_subject){};
     shard->cause = outer;
 }
 
@@ -324,6 +327,8 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
     struct notify_event header = {.name = event->name, .db = event->db};
     if (!is_incidental)
         header.rank = notify_rank(shard);
+    if (header.rank.cause.conn_id == 0 && event->event_class != EVENT_KEY_MISS)
+        header.write = embargo_name_write(shard);
     uint64_t hash = keyhash_hash(event->key, shard->engine.hash_seed);
     header.rank.key_id = hash;
     bool is_full = notify_distribute(shard, &subscribed, &header, event->key, event->fields);
@@ -385,7 +390,8 @@ void notify_release_held(const struct undo *undo) {
         struct bytes text = bytes_of(first.ptr + first.len, m.text_len);
         bool is_message = m.command != NULL && m.command->scope == SCOPE_SUBSCRIBERS;
         if (is_message && shard->server->gossip)
-            shard->server->hooks->publish_to_cluster(shard->server, m.command, first, text);
+            shard->server->hooks->publish_to_cluster(undo->x->host, m.command, first, text,
+                                                     shard_get_cause(shard));
         if (is_message)
             publish_txn_send(undo->x, m.command, first, text);
         else if (m.command == NULL)

@@ -311,7 +311,7 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
             continue;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
         if (UNLIKELY(shard->has_lsns))
-            embargo_impose(shard, conn, shard->pubsub->announcer);
+            embargo_impose(shard, conn, shard->pubsub->subject);
         if (!shard_push(shard, conn, buf_span_all(text)))
             /* Keep later pushes behind this one, so that all subscribers see one order. */
             reply_order_fence(&conn->order);
@@ -370,15 +370,19 @@ uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes 
     return receivers;
 }
 
-uint64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct bytes channel,
-                        struct bytes message) {
+struct push_cause pubsub_find_announcer(const struct shard *shard) {
     const struct request *r = shard->current;
     /* A single shard never sets that flag. */
-    bool is_pipelined = (r->flags & REQUEST_IS_PIPELINED) || engine_has_all_keys(&shard->engine);
-    if (r->command->scope != SCOPE_SUBSCRIBERS || is_pipelined)
-        shard->pubsub->announcer = shard_get_cause(shard);
+    bool is_alone = r->command->scope == SCOPE_SUBSCRIBERS && !(r->flags & REQUEST_IS_PIPELINED) &&
+                    !engine_has_all_keys(&shard->engine);
+    return is_alone ? (struct push_cause){} : shard_get_cause(shard);
+}
+
+uint64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct bytes channel,
+                        struct bytes message) {
+    shard->pubsub->subject.command = pubsub_find_announcer(shard);
     uint64_t receivers = pubsub_deliver(shard, kind, channel, message);
-    shard->pubsub->announcer = (struct push_cause){};
+    shard->pubsub->subject.command = (struct push_cause){};
     if (receivers != 0)
         receipt_sign(shard, receipt_issue(shard, shard_get_cause(shard)));
     return receivers;

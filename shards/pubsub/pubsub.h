@@ -14,6 +14,7 @@
 #include "core/base/buf.h"
 #include "core/base/shard_set.h"
 #include "core/command/command.h"
+#include "shards/pubsub/embargo.h"
 #include "shards/pubsub/notify_pace.h"
 #include "shards/pubsub/topics.h"
 #include "shards/runtime/request.h"
@@ -40,8 +41,8 @@ struct pubsub {
     uint32_t clients; /* local connections with subscriptions */
     /* The event being delivered is about another shard's key, so clients of shard ports do not get it. */
     bool skips_ports;
-    const char *event;           /* the name of the keyspace event that is being delivered, or NULL */
-    struct push_cause announcer; /* of the message that is being delivered; see embargo_impose */
+    const char *event;              /* the name of the keyspace event that is being delivered, or NULL */
+    struct embargo_subject subject; /* of the message that is being delivered */
     struct notify_pace pace;
     int64_t next_skip_log_ms; /* Unix time before which a message that skips the patterns is not logged */
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
@@ -115,6 +116,9 @@ const struct topic *pubsub_find_channel(const struct shard *shard, struct bytes 
  * their channel would fail pubsub_check_channel, they skip the pattern subscribers, and a warning is logged. */
 uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes channel,
                         struct bytes message);
+
+/* The running command, which is not nested, if a message that it publishes may announce a write (embargo.h); else all zero. */
+struct push_cause pubsub_find_announcer(const struct shard *shard);
 
 /* Like pubsub_deliver, for the running command, whose reply then waits until the message has been sent (receipt.h). */
 uint64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct bytes channel,

@@ -13,6 +13,7 @@ struct command;
 struct conn;
 struct conn_request;
 struct outbox;
+struct push_cause;
 struct rdb_file_info;
 struct request;
 struct server;
@@ -44,8 +45,8 @@ struct hooks {
     void (*route_streamed)(struct conn *conn, const struct conn_request *request);
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
     /* Forwards a Pub/Sub message to the other cluster nodes; see gossip_host_publish. */
-    void (*publish_to_cluster)(struct server *server, const struct command *command, struct bytes channel,
-                               struct bytes payload);
+    void (*publish_to_cluster)(struct shard *shard, const struct command *command, struct bytes channel,
+                               struct bytes payload, struct push_cause announcer);
     /* Runs one event loop iteration, for code that waits while clients are served (loading, shutdown). Only on the
      * shard's own thread. */
     void (*run_loop_once)(struct shard *shard, bool may_sleep);

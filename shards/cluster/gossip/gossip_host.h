@@ -5,6 +5,7 @@
 
 #include "cluster/gossip/gossip.h"
 #include "core/base/buf.h"
+#include "shards/runtime/request.h"
 
 struct command;
 struct config;
@@ -57,9 +58,10 @@ void gossip_host_configure(struct shard *shard);
 /* Has nodes.conf written again, without waiting for that. On shard 0. */
 void gossip_host_request_save(struct server *server);
 
-/* Copies a message of PUBLISH or SPUBLISH for the other nodes. */
-void gossip_host_publish(struct server *server, const struct command *command, struct bytes channel,
-                         struct bytes payload);
+/* Copies a message of PUBLISH or SPUBLISH for the other nodes. It leaves once the writes of `announcer`, which may be all
+ * zero, are stored (embargo.h). The caller holds the shard's baton. */
+void gossip_host_publish(struct shard *shard, const struct command *command, struct bytes channel,
+                         struct bytes payload, struct push_cause announcer);
 
 /* Returns the statistics of the cluster bus links, for INFO. Outside cluster mode they are zero. */
 struct gossip_link_stats gossip_host_link_stats(const struct server *server);

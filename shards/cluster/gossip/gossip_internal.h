@@ -108,6 +108,7 @@ struct gossip_host {
     atomic_uint_fast64_t demoting_version; /* I5: the version for which writes are paused; 0: none */
     atomic_size_t dropped_count;           /* Pub/Sub messages dropped since the last warning */
     atomic_size_t undelivered_bytes;       /* of the Pub/Sub messages in the shards' inboxes */
+    _Atomic uint64_t lifted[SHARDS_MAX];   /* each shard's last embargo on the bus that is lifted */
 
     /* These fields belong to the bus thread. */
     struct gossip_file file;

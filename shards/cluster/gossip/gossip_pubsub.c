@@ -1,11 +1,15 @@
 /* gossip_pubsub.c: carries published messages between the shards and the bus thread, in order and in batches. Neither
  * side waits for the other: beyond QUEUE_BYTES_MAX in either direction, messages are dropped with a warning.
  *
+ * A message under an embargo (embargo.h) also keeps back all later ones, which may have been published in answer to the
+ * writes that it announces.
+ *
  * Each PUBLISH takes the queue's mutex, which all shards share. */
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/command/command_id.h"
 #include "shards/cluster/gossip/gossip_internal.h"
+#include "shards/pubsub/embargo.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/delivery.h"
 
@@ -33,16 +37,31 @@ static struct gossip_message read_record(const struct buf *records, size_t *at) 
 
 /* ---- to other nodes ---- */
 
-void gossip_host_publish(struct server *server, const struct command *command, struct bytes channel,
-                         struct bytes payload) {
-    struct gossip_host *host = server->gossip;
+/* Precedes each record for other nodes. */
+struct bus_embargo {
+    unsigned shard;
+    uint64_t number; /* 0: none */
+};
+
+static void on_embargo_lifted(struct shard *shard, uint64_t number) {
+    struct gossip_host *host = shard->server->gossip;
+    atomic_store(&host->lifted[shard->index], number);
+    gossip_host__wake(host);
+}
+
+void gossip_host_publish(struct shard *shard, const struct command *command, struct bytes channel,
+                         struct bytes payload, struct push_cause announcer) {
+    struct gossip_host *host = shard->server->gossip;
+    struct bus_embargo embargo = {shard->index, embargo_impose_on_bus(shard, announcer, on_embargo_lifted)};
     pthread_mutex_lock(&host->queue_mutex);
     bool is_first = host->published.len == 0;
-    if (host->published.len < QUEUE_BYTES_MAX)
+    if (host->published.len < QUEUE_BYTES_MAX) {
+        buf_put(&host->published, &embargo, sizeof embargo);
         put_record(&host->published,
                    &(struct gossip_message){command_has(command, TRAIT_SHARD_CHANNELS), channel, payload});
-    else
+    } else {
         atomic_fetch_add(&host->dropped_count, 1);
+    }
     pthread_mutex_unlock(&host->queue_mutex);
     if (is_first)
         gossip_host__wake(host);
@@ -59,6 +78,11 @@ void gossip_pubsub__forward(struct gossip_host *host) {
     bool has_more = host->published.len != 0;
     pthread_mutex_unlock(&host->queue_mutex);
     for (int i = 0; i < FORWARD_COUNT_MAX && host->forwarded_bytes < host->forwarding.len; i++) {
+        struct bus_embargo embargo;
+        memcpy(&embargo, host->forwarding.ptr + host->forwarded_bytes, sizeof embargo);
+        if (embargo.number > atomic_load(&host->lifted[embargo.shard]))
+            return; /* sleeping_io has been set before this load, so the lifting wakes the thread */
+        host->forwarded_bytes += sizeof embargo;
         struct gossip_message message = read_record(&host->forwarding, &host->forwarded_bytes);
         gossip_publish(host->gossip, &message);
     }
