@@ -446,6 +446,7 @@ bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) 
     note(&p, ONLY_REDIS, is_blank(p.end[-1]));
     path->is_root = path->last_segment == 0;
     path->is_singular = json_path__part(path, 0)->is_singular;
+    path->is_incomplete = p.error_at == p.end;
     if (p.error != NULL)
         buf_printf(why, "%s at position %td", p.error, p.error_at - text.ptr + 1);
     buf_deinit(&whole);

@@ -47,9 +47,9 @@ OPTIONS = {
         ("JSONPath filters with `!`, `length(x)`, `count(x)`, `value(x)`, `match(x, y)`, `search(x, y)`", "implemented, as in RFC 9535",
          JSON + "$[?length(@)==2&&!@.b]", b"[[1,2]]"),
         ("JSONPath with other functions, or with a call after a dot", "refused", JSON + "$.a.sum()", "invalid path"),
-        ("JSONPath with arithmetic", "refused; without spaces, `+`, `-`, `/` and `%` after a name are part of it", JSON + '"$.a[0] + 1"', "invalid path"),
+        ("JSONPath with arithmetic", "refused", JSON + '"$.a[0] + 1"', "invalid path"),
         ("JSONPath with `in`, `nin`, `size`, `empty`, or an array or object literal", "refused", JSON + '"$.a[?@ in [1]]"', "invalid path"),
-        ("JSONPath with `~` for the keys of an object", "missing: after a name, `~` is part of that name, as in Redis 8.8", JSON + "$.a~", b"[]"),
+        ("JSONPath with `~` for the keys of an object", "refused, unless a name ends in it: use JSON.OBJKEYS", "JSON.SET k $ {}; JSON.SET k $.a {}; JSON.GET k $.a~", "OBJKEYS"),
         ("`search-on-timeout return-strict`", "accepted, no effect: a query that times out fails", "CONFIG SET search-on-timeout return-strict", "OK"),
     ],
     "Redis 8.12": [

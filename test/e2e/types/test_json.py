@@ -60,6 +60,23 @@ def test_a_path_is_in_one_dialect(client):
     assert "is mixed with" in client("JSON.GET", "k", "$[::-1] ") and client("JSON.GET", "k", "[::-1]") == Error("ERR Path does not exist")
 
 
+@pytest.mark.parametrize("options", [[], ["FORMAT", "EXPAND"]])
+def test_the_operator_for_keys_is_refused_but_a_name_may_end_in_a_tilde(server, options):
+    """Redis 8.12 lists the keys of an object, and in Redis 8.8 the tilde is part of the name."""
+    client = server.client()
+    client.pipeline("HELLO 3", ("JSON.SET", "k", "$", '{"a":{"x":1},"b":{"x":1},"b~":2,"c":3}'))
+    assert "use JSON.OBJKEYS" in client("JSON.GET", "k", *options, "$.a~") and "use JSON.OBJKEYS" in client("JSON.MGET", "k", "$.a~")[0]
+    found = [client("JSON.GET", "k", *options, path) for path in ("$.b~", "$.c~", "$.d~", '$["a~"]')]
+    assert found == ([[[2]], [[]], [[]], [[]]] if options else [b"[2]", b"[]", b"[]", b"[]"])
+
+
+def test_syntax_that_only_redis_has_is_never_taken_for_a_missing_value(client):
+    client("JSON.SET", "k", "$", '{"a":[[1]]}')
+    for path in "$.a.length()", "$.a[0][0] + 1", "$.a[0][?@ in [1]]", "$.a[?@ == [1]]", "$.a[0]~", "$.a[?abs(@[0]) == 1]":
+        assert "invalid path" in client("JSON.MGET", "k", path) and "invalid path" in client("JSON.TYPE", "k", path[1:]), path
+    assert client("JSON.MGET", "k", "$[") == [None]
+
+
 def test_doubles_survive_parsing_printing_and_saving(new_server):
     server, rng = new_server(), random.Random(1)
     client = server.client()
