@@ -25,6 +25,7 @@
  * of keys that MIGRATE has read. */
 #include "shards/execute/acl/acl_update.h"
 
+#include "core/acl/acl_rule_iter.h"
 #include "core/base/mem.h"
 #include "core/base/text/text_lines.h"
 #include "core/config/sections/security.h"
@@ -224,6 +225,25 @@ void acl_update_password(struct server *server) {
 
 /* ---- files ---- */
 
+/* Like acl_user_apply_args, but the error is for the log. It gives the rule's number, since its text may be a password. */
+static bool acl_update_apply_words(struct acl_user *user, const struct acl_rules *rules,
+                                   const struct bytes *words, size_t count, struct buf *error_out) {
+    if (acl_rule_find_unclosed(words, count) != count) {
+        BUF_PUT_LIT(error_out, "Unmatched parenthesis in a selector");
+        return false;
+    }
+    struct acl_rule_iter it;
+    enum acl_error error = ACL_ERROR_NONE;
+    size_t number = 0;
+    acl_rule_iter_init(&it, words, count);
+    for (struct bytes rule; error == ACL_ERROR_NONE && acl_rule_iter_next(&it, &rule); number++)
+        error = acl_user_apply(user, rules, rule);
+    acl_rule_iter_deinit(&it);
+    if (error != ACL_ERROR_NONE)
+        buf_printf(error_out, "rule %zu after the name: %s", number, acl_error_text(error));
+    return error == ACL_ERROR_NONE;
+}
+
 /* Gives the user or role that a directive declares. Returns NULL and appends to `error` if a rule is invalid. */
 static struct acl_user *acl_update_parse_line(const struct server *server, enum acl_kind kind,
                                               const struct config_list *line, struct buf *error) {
@@ -232,7 +252,7 @@ static struct acl_user *acl_update_parse_line(const struct server *server, enum 
     struct bytes *words = mem_alloc(line->count * sizeof *words);
     for (size_t i = 2; i < line->count; i++)
         words[i - 2] = bytes_cstr(line->items[i]);
-    bool is_done = acl_user_apply_args(user, &rules, words, line->count - 2, error);
+    bool is_done = acl_update_apply_words(user, &rules, words, line->count - 2, error);
     mem_free(words);
     if (is_done)
         return user;

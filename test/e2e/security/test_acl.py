@@ -235,7 +235,8 @@ def test_an_aclfile_is_read_and_written(new_server):
     ({"aclfile": "users.acl"}, None, "opening file 'users.acl': No such file or directory"),
     ({"aclfile": "users.acl"}, "user a +nosuch", "users.acl:1: Error in applying operation '+nosuch'"),
     ({"aclfile": "users.acl", "user": "a on"}, "", "Declare them in one of the two"),
-    ({"user": "a on nosuch"}, None, "Error in ACL SETUSER modifier 'nosuch': Syntax error"),
+    ({"user": "a on s3cret"}, None, "user 'a': rule 2 after the name: Syntax error"),
+    ({"user": "a on (~x +get) <s3cret"}, None, "rule 3 after the name: The password you are trying to remove"),
 ])
 def test_invalid_user_definitions_fail_startup(new_server, args, text, why):
     server = new_server(shards=1, start=False, args={name: value.split() for name, value in args.items()})
@@ -243,7 +244,7 @@ def test_invalid_user_definitions_fail_startup(new_server, args, text, why):
         (server.data_dir / "users.acl").write_text(text)
     server.start(wait=False)
     assert server.wait_for_exit() == 1
-    assert why in server.log()
+    assert why in server.log() and "s3cret" not in server.log()
 
 
 def test_acl_load_requires_an_aclfile(admin):
