@@ -266,11 +266,16 @@ static void warm_log_missing(const struct server *server, bool is_cut_short) {
     const struct warm *warm = server->warm;
     bool is_expected = warm->tier != NULL ? !tier_restart_is_new(warm->tier)
                                           : config_flash(server->config)->flash_dir == NULL;
-    if (is_cut_short || (is_expected && config_restarts_warm(server->config)))
-        logger_log(&server->logger, is_cut_short ? LOGLEVEL_WARNING : LOGLEVEL_NOTICE,
-                   "No warm start: %s %s. All writes that no snapshot or AOF has are lost", warm->path,
-                   is_cut_short ? "is incomplete, because the last shutdown was cut short. Give it more time"
-                                : "was not saved by the last run, or has been deleted");
+    if (is_cut_short)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "No warm start: %s is incomplete, because the last shutdown was cut short. Give it more "
+                   "time. All writes that no snapshot or AOF has are lost",
+                   warm->path);
+    else if (is_expected && config_restarts_warm(server->config))
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "There is no %s, which is normal at a first start. Otherwise it was not saved by the last "
+                   "run, or has been deleted, and only a snapshot or AOF can restore the data",
+                   warm->path);
 }
 
 /* Deals with whatever is at warm->path. `tier` may be NULL. Returns false, with the reason in `why`, to refuse the

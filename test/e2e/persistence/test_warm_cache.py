@@ -55,6 +55,7 @@ def sha(text):
 @pytest.mark.parametrize("args", [{}, AOF], ids=["none", "aof"])
 def test_keys_scripts_and_indexes_return_with_any_shard_count(new_server, args):
     server, client = filled(new_server, args)
+    assert "normal at a first start" in server.log() and "lost" not in server.log()
     loaded, evaluated = "return redis.call('GET', KEYS[1])", "#!lua flags=no-writes\nreturn redis.pcall('DEL', KEYS[1]).err and 2"
     client.pipeline("FT.CREATE idx PREFIX 1 doc: SCHEMA t TEXT", "HSET doc:1 t hello", "EXPIRE 1 9999", "MOVE 2 3",
                     ("FUNCTION", "LOAD", LIBRARY), ("SCRIPT", "LOAD", loaded), ("EVAL", evaluated, 1, 0))
