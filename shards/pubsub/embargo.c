@@ -13,11 +13,9 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/config/sections/aof.h"
 #include "net/conn_withhold.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/commit/commit.h"
-#include "shards/request/gate/gate.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
 
@@ -209,7 +207,7 @@ static bool embargo_may_impose(const struct shard *shard) {
 }
 
 struct embargo_write embargo_name_write(struct shard *shard) {
-    return embargo_may_impose(shard) ? (struct embargo_write){shard->index, commit_use_lsn(shard->commit)}
+    return embargo_may_impose(shard) ? (struct embargo_write){shard->index, commit_name_effects(shard)}
                                      : (struct embargo_write){};
 }
 
@@ -272,17 +270,15 @@ static bool embargo_lift_client(void *ctx, struct hashtable_node *node) {
     return is_free;
 }
 
-/* True while replies fail instead of waiting for the disk. New writes are then refused. */
-static bool embargo_has_disk_failed(const struct shard *shard) {
-    return (gate_is_closed(shard->server, GATE_AOF_STALL) || gate_aof_fault(shard->server) != ERR_OK) &&
-           config_aof(shard->engine.config)->appendfsync != APPENDFSYNC_ALWAYS;
+void embargo_give_up_writes(struct shard *shard) {
+    LINK_FOR_EACH (struct embargo, embargo, &shard->receipts->embargoes.imposed, link)
+        embargo->writes.count = 0;
 }
 
 static bool embargo_is_over(const struct shard *shard, struct embargo *embargo) {
     for (; embargo->writes.count != 0; embargo->writes.count--) {
         struct embargo_write write = DYNARRAY_LAST(&embargo->writes);
-        if (!commit_is_stored(shard, write.shard, write.lsn) && embargo_may_impose(shard) &&
-            !embargo_has_disk_failed(shard))
+        if (!commit_is_stored(shard, write.shard, write.lsn) && embargo_may_impose(shard))
             return false;
     }
     return embargo->unanswered == 0;

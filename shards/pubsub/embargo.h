@@ -37,7 +37,7 @@ struct embargo_write {
 
 /* What a message may announce. Either field may be all zero. */
 struct embargo_subject {
-    struct push_cause command;  /* its writes, and the earlier ones of its connection */
+    struct push_cause command;  /* the writes of this command, and the earlier ones of its connection */
     struct embargo_write write; /* one that no reply may wait for, and the earlier ones of its shard */
 };
 
@@ -71,6 +71,9 @@ void embargo_impose(struct shard *shard, struct conn *subscriber, struct embargo
  * is needed. `on_lifted` later gets that number; a shard's numbers rise. */
 uint64_t embargo_impose_on_bus(struct shard *shard, struct push_cause cause,
                                void (*on_lifted)(struct shard *shard, uint64_t number));
+
+/* Call whenever the disk makes the shard's replies fail, so that its subscribers do not wait either. */
+void embargo_give_up_writes(struct shard *shard);
 
 /* True if output of the shard may be withheld. */
 static inline bool embargo_is_any(const struct embargoes *embargoes) {

@@ -117,7 +117,7 @@ const struct topic *pubsub_find_channel(const struct shard *shard, struct bytes 
 uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes channel,
                         struct bytes message);
 
-/* The running command, which is not nested, if a message that it publishes may announce a write (embargo.h); else all zero. */
+/* The running command if its message may announce a write (embargo.h), else all zero. It must not be nested. */
 struct push_cause pubsub_find_announcer(const struct shard *shard);
 
 /* Like pubsub_deliver, for the running command, whose reply then waits until the message has been sent (receipt.h). */

@@ -58,8 +58,8 @@ void gossip_host_configure(struct shard *shard);
 /* Has nodes.conf written again, without waiting for that. On shard 0. */
 void gossip_host_request_save(struct server *server);
 
-/* Copies a message of PUBLISH or SPUBLISH for the other nodes. It leaves once the writes of `announcer`, which may be all
- * zero, are stored (embargo.h). The caller holds the shard's baton. */
+/* Copies a message of PUBLISH or SPUBLISH for the other nodes. It leaves once the writes of `announcer`, which may be
+ * all zero, are stored (embargo.h). The caller holds the shard's baton. */
 void gossip_host_publish(struct shard *shard, const struct command *command, struct bytes channel,
                          struct bytes payload, struct push_cause announcer);
 

@@ -220,6 +220,10 @@ static void update_commit_state(struct shard *shard, struct shard_set *notify) {
     pending_replies_commit(shard, shard->index, &progress, is_aof_lost(shard));
 }
 
+uint64_t commit_name_effects(struct shard *shard) {
+    return commit_use_lsn(shard->commit);
+}
+
 bool commit_is_stored(const struct shard *shard, unsigned from, uint64_t lsn) {
     const struct commit *commit = shard->server->shards[from]->commit;
     return (lsn & ~(uint64_t)LSN_IS_REPLICATED) <=

@@ -191,6 +191,9 @@ void commit_track_write_all(struct shard *shard, uint64_t lsn);
 /* On a coordinator: learns what shard `from` has committed, ahead of its notice, and releases those replies. */
 void commit_poll(struct shard *shard, unsigned from);
 
+/* Returns an LSN for commit_is_stored that covers the effects which the shard has just produced outside a command. */
+uint64_t commit_name_effects(struct shard *shard);
+
 /* True if shard `from` has stored its effects up to `lsn`, whatever the level of that. */
 bool commit_is_stored(const struct shard *shard, unsigned from, uint64_t lsn);
 

@@ -24,6 +24,7 @@
 #include "core/base/min_max.h"
 #include "core/base/optimization.h"
 #include "core/base/time_units.h"
+#include "shards/pubsub/embargo.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/stats/latency.h"
@@ -88,8 +89,10 @@ void aof_tick(struct shard *shard) {
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);
     /* An AOF that is being disabled releases its replies despite an error, but not while a write hangs. */
     bool has_error = aof_holds_replies(shard) && gate_aof_fault(shard->server) != ERR_OK;
-    if ((has_error || gate_is_closed(shard->server, GATE_AOF_STALL)) && !aof_is_always(shard))
+    if ((has_error || gate_is_closed(shard->server, GATE_AOF_STALL)) && !aof_is_always(shard)) {
         pending_replies_fail_all(shard);
+        embargo_give_up_writes(shard);
+    }
 }
 
 int64_t aof_due_ms(const struct shard *shard) {

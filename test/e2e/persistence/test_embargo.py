@@ -1,7 +1,6 @@
 """A subscriber hears of a change only once the AOF has it. The simulator's workload `announced` covers commands."""
 
 import pytest
-
 from support.cluster import create_cluster
 from support.failpoints import failpoint_program
 from support.no_reply import has_no_reply
