@@ -225,7 +225,7 @@ void acl_update_password(struct server *server) {
 
 /* ---- files ---- */
 
-/* Like acl_user_apply_args, but the error is for the log. It gives the rule's number, since its text may be a password. */
+/* Like acl_user_apply_args, but the error is for the log. It omits the rule, which may be a password. */
 static bool acl_update_apply_words(struct acl_user *user, const struct acl_rules *rules,
                                    const struct bytes *words, size_t count, struct buf *error_out) {
     if (acl_rule_find_unclosed(words, count) != count) {
