@@ -273,7 +273,7 @@ static void warm_log_missing(const struct server *server, bool is_cut_short) {
                    warm->path);
     else if (is_expected && config_restarts_warm(server->config))
         logger_log(&server->logger, LOGLEVEL_NOTICE,
-                   "There is no %s, which is normal at a first start. Otherwise it was not saved by the last "
+                   "No warm start, which is normal at a first start. Otherwise %s was not saved by the last "
                    "run, or has been deleted, and only a snapshot or AOF can restore the data",
                    warm->path);
 }
