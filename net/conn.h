@@ -128,6 +128,8 @@ struct conn_host {
      * how many it has routed. 0 refuses the first for now (too many commands in flight, or the client is blocked); it
      * is offered again after conn_resume. */
     int (*on_commands)(struct conn *conn, const struct conn_request *requests, int count);
+    /* Takes the place of on_commands while some arguments are in the blobs of conn->input.large_args. */
+    int (*on_large_commands)(struct conn *conn, const struct conn_request *requests, int count);
     /* A window has been routed, and input remains. Returns false to leave it until conn_resume. May be NULL. */
     bool (*on_more_input)(struct conn *conn);
     /* Input processing was deferred; the host must call conn_resume in a later iteration. */
@@ -162,8 +164,6 @@ struct conn_host {
     bool (*on_memory_change)(struct conn *conn);
     /* Reports the host's part of the connection's line in CLIENT LIST. May be NULL. */
     struct conn_features (*get_features)(const struct conn *conn);
-    /* The blobs of the arguments being routed or run, or NULL. Whoever sets it restores the previous value. */
-    const struct blob_list *arg_blobs;
     struct buf spares[CONN_SPARES_MAX]; /* cache-warm output buffers freed by early sends */
     unsigned spare_count;
     size_t spare_bytes;        /* the total capacity of `spares` */

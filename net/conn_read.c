@@ -174,14 +174,16 @@ static void conn_note_request_sizes(struct conn *conn, size_t from) {
 /* Routes the window's commands, which lie between the offsets `from` and `at`. Returns the offset past the last one
  * accepted; one that must wait is parsed again. Stops early if the limits may have changed, and sets *status to
  * RESP_COMMAND so that parsing continues there (I4). */
-ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at, enum resp_status *status) {
+ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at, bool is_large,
+                                       enum resp_status *status) {
     struct conn_window *w = &conn->host->window;
     dcheck(!conn->is_blocked); /* I2 */
     bool was_authenticated = conn->is_authenticated;
     conn->host->on_prefetch(conn, w);
     for (int i = 0; i < w->count && !conn_is_closing(conn);) {
         conn->input.taken_bytes = w->requests[i].end - from;
-        int accepted = conn->host->on_commands(conn, &w->requests[i], w->count - i);
+        int accepted = (is_large ? conn->host->on_large_commands
+                                 : conn->host->on_commands)(conn, &w->requests[i], w->count - i);
         if (accepted == 0) {
             conn->is_blocked = true; /* I2 */
             conn_restart_parser(conn);
@@ -204,18 +206,14 @@ ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at
 /* conn_run_window for a window in which resp_parse was used, so that the first command may have large arguments. */
 ATTR_NOINLINE static size_t conn_run_slow_window(struct conn *conn, size_t from, size_t at,
                                                  enum resp_status *status) {
-    struct conn_host *host = conn->host;
-    struct conn_window *w = &host->window;
+    struct conn_window *w = &conn->host->window;
     conn_note_request_sizes(conn, from);
     if (!conn->input.large_args)
-        return conn_run_window(conn, from, at, status);
+        return conn_run_window(conn, from, at, false, status);
     w->may_be_large = true;
     large_args_resolve(conn->input.large_args,
                        w->requests[0].argv == w->args ? w->args : conn->input.parser.argv);
-    const struct blob_list *outer = host->arg_blobs;
-    host->arg_blobs = &conn->input.large_args->blobs;
-    at = conn_run_window(conn, from, at, status);
-    host->arg_blobs = outer;
+    at = conn_run_window(conn, from, at, true, status);
     if (at != from) {
         large_args_free(conn->input.large_args);
         conn->input.large_args = NULL;
@@ -232,7 +230,7 @@ ATTR_HOT_INLINE size_t conn_read_windows(struct conn *conn, struct bytes data) {
         w->pipeline->unparsed = bytes_of(data.ptr + at, data.len - at);
         if (w->count != 0)
             at = LIKELY(!w->has_slow_parse && !conn->input.large_args)
-                     ? conn_run_window(conn, from, at, &status)
+                     ? conn_run_window(conn, from, at, false, &status)
                      : conn_run_slow_window(conn, from, at, &status);
         if (conn_is_closing(conn))
             return data.len;

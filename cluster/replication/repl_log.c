@@ -52,9 +52,7 @@ static void put_position(struct repl_chunk *chunk, const struct repl_position *p
 }
 
 void repl_log_init(struct repl_log *log) {
-    static const struct blob_list *const no_blobs = NULL;
-    *log = (struct repl_log){.record = {.kind = REPL_RECORD_KEYED, .phase = REPL_PHASE_COMMAND},
-                             .arg_blobs = &no_blobs};
+    *log = (struct repl_log){.record = {.kind = REPL_RECORD_KEYED, .phase = REPL_PHASE_COMMAND}};
     link_init_head(&log->batches);
 }
 
@@ -99,25 +97,23 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
     record->db = db;
     record->level = level;
     put_position(chunk, &record->position);
-    size_t value_bytes = repl_record_put(&chunk->records, record, argc, argv, *log->arg_blobs);
+    size_t value_bytes = repl_record_put(&chunk->records, record, argc, argv, log->arg_blobs);
     log->bytes += chunk->records.len - start + value_bytes;
     log->value_bytes += value_bytes;
 }
 
 void repl_log_put_draft(struct repl_log *log, const struct repl_chunk *draft) {
-    const struct blob_list *const *arg_blobs = log->arg_blobs;
     struct repl_cursor cursor = {.rest = buf_span_all(&draft->records).text};
     while (repl_cursor_next_command(&cursor)) {
         const struct repl_record *record = &cursor.record;
         struct repl_record_args args = {0};
         must(repl_record_parse_args(buf_span_in(&draft->records, record->command), &args));
-        const struct blob_list *blobs = &args.blobs;
-        log->arg_blobs = &blobs;
+        log->arg_blobs = &args.blobs;
         log->record.kind = record->kind;
         repl_log_put(log, record->db, record->level, (int)args.argv.count, args.argv.items);
         repl_record_deinit_args(&args);
     }
-    log->arg_blobs = arg_blobs;
+    log->arg_blobs = NULL;
 }
 
 /* Without a tail the next record goes to the head, or to a new chunk. */

@@ -51,20 +51,19 @@ struct repl_log {
     uint64_t written_round;
     uint32_t local_sequence;
     struct repl_target target;
-    struct link batches;          /* not taken yet, oldest first */
-    struct repl_log_batch *batch; /* the last of them; NULL: nothing has happened since the last seal */
-    struct repl_chunk *tail;      /* NULL: the next record starts a chunk */
-    size_t bytes;                 /* appended since the last seal */
-    size_t value_bytes;           /* the part of `bytes` that is large values */
-    size_t sealed_value_bytes;    /* the large values of all earlier log batches */
-    size_t last_text_bytes;       /* appended between the last two seals, without large values */
-    /* Points to the owner's variable for the blobs of the running command's arguments. That may be NULL. */
-    const struct blob_list *const *arg_blobs;
-    void (*on_closed)(void *ctx); /* a reservation was closed while repl_log_has_sealed; may be NULL */
+    struct link batches;               /* not taken yet, oldest first */
+    struct repl_log_batch *batch;      /* the last of them; NULL: nothing has happened since the last seal */
+    struct repl_chunk *tail;           /* NULL: the next record starts a chunk */
+    size_t bytes;                      /* appended since the last seal */
+    size_t value_bytes;                /* the part of `bytes` that is large values */
+    size_t sealed_value_bytes;         /* the large values of all earlier log batches */
+    size_t last_text_bytes;            /* appended between the last two seals, without large values */
+    const struct blob_list *arg_blobs; /* of the next commands' arguments, or NULL; the owner sets it */
+    void (*on_closed)(void *ctx);      /* a reservation was closed while repl_log_has_sealed; may be NULL */
     void *ctx;
 };
 
-/* The owner may then set arg_blobs, on_closed and ctx. */
+/* The owner may then set on_closed and ctx. */
 void repl_log_init(struct repl_log *log);
 void repl_log_deinit(struct repl_log *log);
 
@@ -90,7 +89,7 @@ void repl_log_end_group(struct repl_log *log);
 
 /* ---- appending ---- */
 
-/* Copies a command to the current target. It shares the large values that are in *arg_blobs. */
+/* Copies a command to the current target. It shares the large values that are in arg_blobs. */
 void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc, const struct bytes *argv);
 
 /* Rolls back the commands of a script. The target must not change between the two calls. */

@@ -266,8 +266,8 @@ static const struct scatter_gather_ops tracking_ops = {
 
 void cmd_client_tracking(struct exec *x) {
     struct shard *shard = x->host;
-    if (!has_word(shard->current, "redirect") && !has_word(shard->current, "bcast")) {
-        tracking_change(shard, shard->current, REDIRECT_NONE, x->out);
+    if (!has_word(shard->run->request, "redirect") && !has_word(shard->run->request, "bcast")) {
+        tracking_change(shard, shard->run->request, REDIRECT_NONE, x->out);
         return;
     }
     /* Count as a BCAST client until all shards have answered. A shard that found no such client in the index would stop

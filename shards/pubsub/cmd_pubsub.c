@@ -117,14 +117,14 @@ static void subscribe(struct exec *x) {
     struct shard *shard = x->host;
     bool is_announced = true;
     if (shard->server->shard_count == 1 || x->is_nested) {
-        subscribe_all(shard, shard->current, x->out);
+        subscribe_all(shard, shard->run->request, x->out);
         return;
     }
     for (int i = 1; i < x->argc; i++)
         is_announced &= pubsub_pin(shard, subscribe_kind(x->command), x->argv[i]);
     if (is_announced) {
-        subscribe_all(shard, shard->current, x->out);
-        unpin_all(shard, shard->current);
+        subscribe_all(shard, shard->run->request, x->out);
+        unpin_all(shard, shard->run->request);
         return;
     }
     struct deferred *deferred = deferred_begin(x);
@@ -196,7 +196,7 @@ void cmd_sunsubscribe(struct exec *x) {
  * only one of them does this. */
 static void propagate_message(const struct exec *x) {
     const struct shard *shard = x->host;
-    const struct reply_to *to = &shard->current->to;
+    const struct reply_to *to = &shard->run->request->to;
     if (!shard->server->gossip) {
         if (x->is_nested || to->part == 0)
             effect_put_for_replicas(
@@ -217,7 +217,7 @@ static uint64_t count_in_attempt(const struct exec *x, struct bytes channel, str
     const struct shard *shard = x->host;
     struct shard_set missed = {{0}};
     uint64_t count = 0;
-    if (x->undo->borrower != NULL) {
+    if (shard->run->keys == RUN_KEYS_BORROWED) {
         (void)pubsub_find_shards(shard, x->command, channel, &missed);
         SHARD_SET_FOR_EACH (i, &missed)
             count += pubsub_count(shard->server->shards[i], x->command, channel);
@@ -419,7 +419,7 @@ void cmd_pubsub_shardnumsub(struct exec *x) {
 
 void cmd_pubsub_numpat(struct exec *x) {
     struct shard *shard = x->host;
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     if (port_request_is(r))
         resp_int(x->out, (int64_t)report_topics(shard, r, TOPIC_PATTERNS, NULL, NULL));
     else

@@ -79,10 +79,6 @@ bool event_order_must_wait(const struct event_order *order, const struct event_o
                                          event_find_last_of_key(order, rank->key_id) != NULL);
 }
 
-void event_order_set_waker(struct shard *shard, struct push_cause cause, bool is_pipelined) {
-    shard->event_order->waker = (struct event_order_rank){.cause = cause, .is_pipelined = is_pipelined};
-}
-
 /* ---- on the coordinator ---- */
 
 static struct event_hold *event_find_first_hold(const struct event_order *order, uint64_t conn_id) {

@@ -30,7 +30,6 @@
 struct conn;
 struct event_hold;
 struct shard;
-struct shard_set;
 
 /* What an event, or a message of a transaction, must follow. */
 struct event_order_rank {
@@ -58,14 +57,7 @@ struct event_order {
     struct hashtable keys;
     struct hashtable holds; /* the first hold of each of this shard's connections, by ID */
     uint64_t arrivals;
-    struct event_order_rank waker; /* while the shard serves blocked clients at its place; else all zero */
-    /* While a transaction serves them: its shards, else NULL. It hands events to those directly, because the events of
-     * a chain of moves come from several, and those of the subscribers' own shard would overtake its inbox. */
-    const struct shard_set *stopped;
 };
-
-/* Makes this command the waker of the clients that the shard serves. All zero ends that. */
-void event_order_set_waker(struct shard *shard, struct push_cause cause, bool is_pipelined);
 
 /* On the coordinator: holds the connection's last command, which has been routed and has no reply yet. Outputs that
  * command. Returns NULL, and outputs nothing, if no event or invalidation needs a hold. */

@@ -163,8 +163,9 @@ static void notify_deliver(struct shard *shard, const struct key_event *e) {
 /* Delivers a record. `text` is its key or channel, and `rest` its fields or payload. */
 static void notify_deliver_record(struct shard *shard, const struct notify_event *header, struct bytes text,
                                   struct bytes rest) {
-    struct push_cause outer = shard->cause;
-    shard->cause = header->cause;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.cause = header->cause;
     shard->pubsub->subject = (struct embargo_subject){
         header->rank.cause.conn_id != 0 ? header->rank.cause : header->cause, header->write};
     if (header->name != NULL)
@@ -173,7 +174,7 @@ static void notify_deliver_record(struct shard *shard, const struct notify_event
     else
         (void)pubsub_deliver(shard, header->kind, text, rest);
     shard->pubsub->subject = (struct embargo_subject){};
-    shard->cause = outer;
+    run_leave(&shard->run, &run);
 }
 
 static void notify_deliver_queued(struct shard *shard, struct event_order_item *item) {
@@ -271,7 +272,7 @@ static bool notify_distribute(struct shard *shard, const struct shard_set *shard
     header->fields_len = rest.len;
     struct receipt *receipt = receipt_issue(shard, header->cause);
     bool delivers_all = shard_stops_all(shard);
-    const struct shard_set *stopped = shard->event_order->stopped;
+    const struct shard_set *stopped = shard->run->serving_shards;
     bool is_full = false;
     SHARD_SET_FOR_EACH (to, shards) {
         if (to != shard->index && !delivers_all && (stopped == NULL || !shard_set_has(stopped, to))) {
@@ -287,10 +288,11 @@ static bool notify_distribute(struct shard *shard, const struct shard_set *shard
 
 /* The rank of what the running command causes, without a key. */
 static struct event_order_rank notify_rank(const struct shard *shard) {
-    if (shard->event_order->waker.cause.conn_id != 0)
-        return shard->event_order->waker;
+    const struct run *run = shard->run;
+    if (run->waker.conn_id != 0)
+        return (struct event_order_rank){.cause = run->waker, .is_pipelined = run->is_waker_pipelined};
     struct push_cause cause = shard_get_cause(shard);
-    bool is_pipelined = shard->current != NULL && (shard->current->flags & REQUEST_IS_PIPELINED);
+    bool is_pipelined = run->request != NULL && (run->request->flags & REQUEST_IS_PIPELINED);
     return (struct event_order_rank){.cause = cause, .is_pipelined = is_pipelined && cause.conn_id != 0};
 }
 
@@ -409,8 +411,8 @@ static void notify_on_event(void *ctx, const struct key_event *event) {
     unsigned wanted = config_monitoring(shard->engine.config)->notify_keyspace_events;
     if (!(wanted & notify_flag(event->event_class)) || shard->engine.is_replaying)
         return;
-    if (UNLIKELY(shard->undo != NULL))
-        notify_hold_event(shard->undo, event);
+    if (UNLIKELY(shard->run->undo != NULL))
+        notify_hold_event(shard->run->undo, event);
     else
         notify_publish(shard, event);
 }

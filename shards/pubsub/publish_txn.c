@@ -22,7 +22,7 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/runtime/callback.h"
+#include "shards/runtime/outbox.h"
 #include "shards/runtime/server.h"
 
 struct publish_part {
@@ -100,8 +100,9 @@ bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publi
 /* True if the running transaction may count and serve the subscribers of this shard, because it has stopped all shards,
  * runs on its keys, or has locked its subscribers. */
 static bool can_reach(const struct exec *x, unsigned shard) {
-    const struct publish_txn *txn = ((const struct shard *)x->host)->current->publish;
-    return x->engines != NULL || (x->lent == NULL && shard == x->engine->shard_index) ||
+    const struct run *run = ((const struct shard *)x->host)->run;
+    const struct publish_txn *txn = run->request->publish;
+    return run->keys == RUN_KEYS_ALL || (run->keys == RUN_KEYS_LOCAL && shard == x->engine->shard_index) ||
            (txn != NULL && shard_set_has(&txn->shards, shard));
 }
 

@@ -371,7 +371,7 @@ uint64_t pubsub_deliver(struct shard *shard, enum topic_kind kind, struct bytes 
 }
 
 struct push_cause pubsub_find_announcer(const struct shard *shard) {
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     /* A single shard never sets that flag. */
     bool is_alone = r->command->scope == SCOPE_SUBSCRIBERS && !(r->flags & REQUEST_IS_PIPELINED) &&
                     !engine_has_all_keys(&shard->engine);

@@ -126,9 +126,8 @@ void receipt_hold(struct shard *shard, struct push_cause reply) {
 }
 
 void receipt_hold_reply(struct shard *shard, const struct request *request) {
-    const struct reply_to *to = &request->to;
-    if (to->conn != NULL && !(request->flags & REQUEST_FROM_PRIMARY))
-        receipt_hold(shard, (struct push_cause){to->conn->id, to->position, to->coordinator});
+    if (request->to.conn != NULL && !(request->flags & REQUEST_FROM_PRIMARY))
+        receipt_hold(shard, shard_cause_of(&request->to));
 }
 
 void receipt_hold_reply_now(struct shard *shard, const struct request *request) {
@@ -137,8 +136,7 @@ void receipt_hold_reply_now(struct shard *shard, const struct request *request) 
         return;
     const struct reply_to *to = &request->to;
     struct receipt_hold *hold =
-        receipt_add_hold(CONTAINER_OF(issued->prev, struct receipt, link),
-                         (struct push_cause){to->conn->id, to->position, to->coordinator});
+        receipt_add_hold(CONTAINER_OF(issued->prev, struct receipt, link), shard_cause_of(to));
     receipt_on_hold(shard->server->shards[to->coordinator], &hold->begin);
 }
 

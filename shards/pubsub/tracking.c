@@ -123,13 +123,14 @@ static bool tracking_invalidate_readers(struct shard *shard, const struct tracki
 
 static void tracking_change_arrive(struct shard *shard, struct message *message) {
     struct tracking_change *c = CONTAINER_OF(message, struct tracking_change, message);
-    struct push_cause outer = shard->cause;
-    shard->cause = c->cause;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.cause = c->cause;
     if (tracking_invalidate_readers(shard, c))
         receipt_sign(shard, c->receipt);
     else
         receipt_release(shard, c->receipt);
-    shard->cause = outer;
+    run_leave(&shard->run, &run);
     mem_free(c);
 }
 
@@ -318,7 +319,7 @@ void tracking_end_attempt(struct shard *shard, bool is_kept) {
 
 static void tracking_note_use(struct shard *shard, struct tracking_use use, const char *name) {
     struct tracking *t = shard->tracking;
-    if (LIKELY(shard->undo == NULL)) {
+    if (LIKELY(shard->run->undo == NULL)) {
         tracking_apply_use(shard, &use, name);
         return;
     }

@@ -147,12 +147,13 @@ static void tracking_on_redirect(struct shard *shard, struct message *message) {
         shard_send(shard, redirect->from_shard, &redirect->message);
         return;
     }
-    struct push_cause outer = shard->cause;
-    shard->cause = redirect->cause;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.cause = redirect->cause;
     if (conn->proto >= 3 || conn_is_subscribed(conn))
         tracking_push(shard, conn, bytes_of(redirect->keys, redirect->len),
                       redirect->cause.conn_id == conn->id ? TRACKING_BEHIND : TRACKING_AHEAD);
-    shard->cause = outer;
+    run_leave(&shard->run, &run);
     mem_free(redirect);
 }
 

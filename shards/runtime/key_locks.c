@@ -287,3 +287,16 @@ void key_locks_check(const struct key_locks *locks) {
             must(later->waiter->waiting != 0); /* I2 */
     }
 }
+
+static void key_locks_on_resume(struct shard *shard, struct message *message) {
+    mem_free(message);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+void key_locks_resume(struct shard *shard, const struct shard *owner) {
+    if (key_locks_is_empty(&owner->locks))
+        return;
+    struct message *message = mem_zalloc_uncounted(sizeof *message);
+    message->run = key_locks_on_resume;
+    shard_send(shard, owner->index, message);
+}

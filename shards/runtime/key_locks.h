@@ -152,6 +152,9 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter);
 /* Calls on_ready for each ready waiter, in order, until none is left. */
 void key_locks_run_ready(struct shard *shard, struct key_locks *locks);
 
+/* Has `owner` call key_locks_run_ready in a message of its own. The caller holds the batons of both shards. */
+void key_locks_resume(struct shard *shard, const struct shard *owner);
+
 /* Appends one line per locked key (hash, queue length, age of the first waiter) and one for a pending shard lock. */
 void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct buf *text);
 

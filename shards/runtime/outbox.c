@@ -135,7 +135,7 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
     struct batch_item *item = batch_add_item(batch);
     batch_item_init(item, request);
     item->to.sequence = outbox_next_sequence(&shard->outbox, request->to.part);
-    batch_add_args(batch, request->argv, (size_t)request->argc, shard->host.arg_blobs);
+    batch_add_args(batch, request->argv, (size_t)request->argc, shard->run->arg_blobs);
     if (UNLIKELY(request->flags & (REQUEST_MAY_BE_LONG | REQUEST_IS_TIMED)))
         outbox_note_cost(shard, batch, request);
 }
@@ -155,7 +155,7 @@ void outbox_add_later_part(struct shard *shard, unsigned to, const struct reques
 /* A part is the last item of its batch throughout, so each key goes straight to its owner's arguments. */
 void outbox_add_split(struct shard *shard, const struct request *whole, struct outbox_split *split) {
     const struct placement *placement = &shard->server->placement;
-    const struct blob_list *blobs = shard->host.arg_blobs;
+    const struct blob_list *blobs = shard->run->arg_blobs;
     const struct bytes *argv = whole->argv, *end = argv + whole->argc;
     size_t first = (size_t)whole->command->keys[0].first, step = (size_t)whole->command->keys[0].step;
     struct batch *const *batches = shard->outbox.to;

@@ -18,7 +18,6 @@
 #pragma once
 
 #include "core/base/shard_set.h"
-#include "shards/runtime/callback.h"
 #include "shards/runtime/message.h"
 
 struct batch;
@@ -74,6 +73,13 @@ struct outbox_split {
 /* Like outbox_add_part, for each owner of the keys of a valid SCOPE_SPLIT command. A part is the `whole` request with
  * only that owner's keys, and with its index in to.part. Fills `split`. */
 void outbox_add_split(struct shard *shard, const struct request *whole, struct outbox_split *split);
+
+/* A function to call on another shard, at the position in the serial order that a command would have. Transactions use
+ * it to queue for locks on several shards at one point of that order. It has no reply. It is embedded in a larger
+ * object, which must stay valid until `run` is called on the destination. */
+struct callback {
+    void (*run)(struct shard *shard, struct callback *callback);
+};
 
 /* Adds the callback to this iteration's ordered multicast. The callbacks of one transaction are sent together, part 0
  * first. `flags` may have REQUEST_MAY_BE_LONG, and REQUEST_MAY_WRITE if shard `to` will write a part of the transaction

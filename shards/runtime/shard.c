@@ -112,11 +112,11 @@ void shard_run_loop_once(struct shard *shard, bool may_sleep) {
 }
 
 struct push_cause shard_get_cause(const struct shard *shard) {
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     /* The connections of a replica's shard streams share one ID, so their positions identify nothing. */
-    if (shard->cause.conn_id != 0 || r == NULL || r->to.conn == NULL || (r->flags & REQUEST_IS_STREAMED))
-        return shard->cause;
-    return (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator}; /* the ID is constant */
+    if (shard->run->cause.conn_id != 0 || r == NULL || r->to.conn == NULL || (r->flags & REQUEST_IS_STREAMED))
+        return shard->run->cause;
+    return shard_cause_of(&r->to);
 }
 
 /* Stops the pushes to a connection that is over its hard output limit. Only the next flush closes the connection, and
@@ -153,7 +153,7 @@ void shard_push_ahead(const struct shard *shard, struct conn *conn, struct buf_s
 
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg) {
     const struct shard *shard = ctx;
-    return blob_list_find(shard->host.arg_blobs, arg.ptr);
+    return blob_list_find(shard->run->arg_blobs, arg.ptr);
 }
 
 struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host, uint64_t id) {

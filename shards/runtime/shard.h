@@ -20,6 +20,7 @@
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/request.h"
+#include "shards/runtime/run.h"
 #include "shards/runtime/sequencer.h"
 #include "shards/runtime/shard_conn.h"
 #include "shards/runtime/task.h"
@@ -31,8 +32,6 @@
 
 struct server;
 struct aof;
-struct nested_memory;
-struct undo;
 
 /* The place in the replication log that effects go to (effect_log.h). All zero: its end. */
 struct effect_target {
@@ -89,20 +88,13 @@ struct shard {
     struct outbox outbox;
     struct turns turns;
     struct key_locks locks;
-    /* The key locks of the running command, if it had to wait for them; else NULL. */
-    const struct lock_waiter *holder;
-    struct effect_reservation *reservation; /* where effects go now; NULL: to the end of the logs */
-    struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
-    struct nested_memory *nested_memory;    /* what the running script or EXEC may add, or NULL */
-    struct shard *stopped_by; /* the coordinator of the global transaction that holds the baton, or NULL */
-    uint64_t script_random;   /* math.random of the running request (script_state.h); 0: not used */
-    struct link retries;      /* requests to start again (txn_retry.h) */
-    struct link postponed_retries; /* retries that wait for the end of a pause */
-    const struct request *current; /* the request that is running, for handlers that answer later */
-
-    struct push_cause cause; /* the command that the shard works for, if not `current`; else all zero */
-    int change_observers;    /* see shard_observe_changes */
-    struct resp_client reply_client;  /* the connection of `current` */
+    struct run *run; /* the innermost run */
+    struct run base_run;
+    uint64_t script_random;           /* math.random of the running request (script_state.h); 0: not used */
+    struct link retries;              /* requests to start again (txn_retry.h) */
+    struct link postponed_retries;    /* retries that wait for the end of a pause */
+    int change_observers;             /* see shard_observe_changes */
+    struct resp_client reply_client;  /* the connection of run->request */
     struct resp_client script_client; /* the running script, as the reader of the replies to its calls */
     struct buf scratch;               /* builds a reply that is then copied into a reply position */
     struct bytes *argv;               /* decoded arguments of a batch item */
@@ -157,12 +149,12 @@ static inline void shard_assert_own_thread(const struct shard *shard) {
 
 /* True inside a global transaction, which holds the batons of all shards. */
 static inline bool shard_stops_all(const struct shard *shard) {
-    return shard->stopped_by != NULL;
+    return shard->run->stopped_by != NULL;
 }
 
 /* The shard that runs the requests on this shard's keys, which differs in a global transaction. */
 static inline struct shard *shard_runner(struct shard *shard) {
-    return shard_stops_all(shard) ? shard->stopped_by : shard;
+    return shard_stops_all(shard) ? shard->run->stopped_by : shard;
 }
 
 /* Sets the heap of a shard that is not running yet. The shard borrows it. Without a heap it allocates from mimalloc. */
@@ -205,7 +197,12 @@ void shard_update_clock(struct shard *shard);
 
 /* The place in the AOF that effects now go to; NULL: its end. */
 static inline struct aof_reservation *shard_aof_reservation(const struct shard *shard) {
-    return shard->reservation != NULL ? shard->reservation->aof : NULL;
+    return shard->run->reservation != NULL ? shard->run->reservation->aof : NULL;
+}
+
+/* The command whose reply goes to this address, which must have a connection. Any thread: its ID is constant. */
+static inline struct push_cause shard_cause_of(const struct reply_to *to) {
+    return (struct push_cause){to->conn->id, to->position, to->coordinator};
 }
 
 /* The command that the shard is working for, if any. */

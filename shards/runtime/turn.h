@@ -187,7 +187,7 @@ void turn_note_request(struct shard *shard, struct batch *batch, const struct re
  * notifications, no cost is constant, because each event is matched against all patterns. */
 void turn_note_split(struct shard *shard, const struct request *whole, const struct outbox_split *split);
 
-/* Adds the estimate of a transaction that has just been started with callbacks (callback.h), the first of them in the
+/* Adds the estimate of a transaction that has just been started with callbacks (outbox.h), the first of them in the
  * batch for `owner`. The transaction itself will run after that batch has returned. */
 void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner);
 

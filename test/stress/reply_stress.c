@@ -161,6 +161,7 @@ static bool reply_holds(unsigned reports_early) {
     run->reports_early = reports_early;
     run->home = inbox_new(0);
     run->shard = mem_zalloc_aligned(sizeof *run->shard, CACHE_LINE_BYTES);
+    run->shard->run = &run->shard->base_run;
     struct pending_replies pending = {0};
     run->shard->pending_replies = &pending;
     pending_replies_init(run->shard->pending_replies, OWNERS);

@@ -135,7 +135,7 @@ void cmd_cluster_query(struct exec *x) {
     struct buf extra_info = {0};
     if (request.id == COMMAND_CLUSTER_INFO)
         migration_describe(host->server, &extra_info);
-    const struct conn *conn = shard->current ? shard->current->to.conn : NULL;
+    const struct conn *conn = shard->run->request ? shard->run->request->to.conn : NULL;
     request.is_tls = conn && conn->is_tls; /* a constant field, so any shard may read it */
     request.extra_info = buf_bytes(&extra_info);
     gossip_command(gossip_host__lock(host), &request);

@@ -130,7 +130,7 @@ void cmd_migrate__run(struct shard *shard) {
 static const struct migrate_job *find_job(const struct exec *x) {
     const struct shard *shard = x->host;
     const struct migrate_job *job =
-        exec_is_replay(x) ? NULL : shard_conn_of(shard->current->to.conn)->migrate_job; /* I1 */
+        exec_is_replay(x) ? NULL : shard_conn_of(shard->run->request->to.conn)->migrate_job; /* I1 */
     while (job != NULL && x->is_nested && job->queued_argv != x->argv)
         job = job->next;
     return job;

@@ -114,7 +114,7 @@ void cmd_cluster_valkey_migration(struct exec *x) {
 /* ---- CLUSTER SYNCSLOTS from a destination ---- */
 
 static const struct request *request_of(const struct exec *x) {
-    return ((const struct shard *)x->host)->current;
+    return ((const struct shard *)x->host)->run->request;
 }
 
 /* SYNCSLOTS CONF stores the peer's options in its connection, which may belong to another shard. That shard does not

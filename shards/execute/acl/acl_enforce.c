@@ -195,7 +195,7 @@ struct acl_version acl_enforce_version(const struct shard *shard, const struct r
  * that instead. Always returns false. */
 static bool acl_enforce_deny_key(struct shard *shard, const struct acl_user *user, const struct exec *x,
                                  struct bytes key) {
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     /* A command that runs on every shard is logged only once. */
     if (x->part != NULL && shard->index != r->to.coordinator)
         return false;
@@ -213,9 +213,9 @@ static bool acl_enforce_deny_key(struct shard *shard, const struct acl_user *use
 
 bool acl_enforce_may_use_prefix(struct shard *shard, const struct acl_users *users, const struct exec *x,
                                 struct bytes prefix, bool is_write) {
-    if (shard->current->user == 0)
+    if (shard->run->request->user == 0)
         return true;
-    const struct acl_user *user = acl_users_find_id(users, shard->current->user);
+    const struct acl_user *user = acl_users_find_id(users, shard->run->request->user);
     struct acl_call call = {x->command, x->argc, x->argv, x->db, shard->engine.db_count};
     return (user != NULL && acl_may_use_prefix(user, &call, prefix, is_write)) ||
            acl_enforce_deny_key(shard, user, x, prefix);

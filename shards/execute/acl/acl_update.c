@@ -120,7 +120,7 @@ static struct acl_update *acl_update_new(struct server *server, struct acl_users
 bool acl_update_admits(struct exec *x) {
     struct shard *shard = x->host;
     struct buf error = {0};
-    bool is_allowed = x->is_nested || acl_enforce_check_latest(shard, shard->current, &error);
+    bool is_allowed = x->is_nested || acl_enforce_check_latest(shard, shard->run->request, &error);
     if (!is_allowed)
         resp_error(x->out, buf_bytes(&error));
     buf_deinit(&error);
@@ -145,7 +145,7 @@ void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count, 
         acl_users_free(users);
         return;
     }
-    const struct conn *caller = shard->current->to.conn; /* alive until it gets the reply */
+    const struct conn *caller = shard->run->request->to.conn; /* alive until it gets the reply */
     acl_update_note_opening(shard->server, users);
     struct acl_update *change = acl_update_new(shard->server, users);
     dcheck(shard->index == 0); /* I3 */

@@ -211,7 +211,7 @@ static struct blocked_client *new_over_lent(const struct exec *x, const struct r
 
 bool wait_queue_block(void *ctx, struct exec *x, const struct exec_block *how) {
     struct shard *shard = ctx;
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     if (!r || r->argv != x->argv || !(r->command->flags & CMD_BLOCKING))
         return false; /* nested commands do not block */
     if (x->is_block_retry)

@@ -25,7 +25,6 @@
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
-#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/multi_batch.h"
@@ -69,7 +68,7 @@ static bool wait_queue_admit(struct shard *shard, const struct blocked_client *w
 
 static void set_cause(const struct server *server, const struct blocked_client *w, struct push_cause cause) {
     SHARD_SET_FOR_EACH (owner, &w->owners)
-        server->shards[owner]->cause = cause;
+        server->shards[owner]->run->cause = cause;
 }
 
 /* Runs the claimed command on all its keys, or on `only` if set, writing to w->reply. Returns false if it would
@@ -77,21 +76,23 @@ static void set_cause(const struct server *server, const struct blocked_client *
 static bool retry_command(struct shard *shard, struct blocked_client *w, const struct bytes *only) {
     struct lent_set single_key = {.only_key = only};
     int64_t retry_at_ms = 0;
-    struct call call = {.request = &w->request,
-                        .reply = &w->reply,
-                        .keys.lent = only ? &single_key : NULL,
-                        .retry_at_ms = &retry_at_ms};
-    const struct reply_to *to = &w->request.to;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.keys = only != NULL ? RUN_KEYS_READY : RUN_KEYS_LOCAL;
+    run.lent = &single_key;
     if (only == NULL && shard_set_count(&w->owners) > 1) {
-        call.keys.engines = shard->wait_queue->group->engines;
-        set_cause(shard->server, w, (struct push_cause){to->conn->id, to->position, to->coordinator});
+        run.keys = RUN_KEYS_ALL;
+        run.engines = shard->wait_queue->group->engines;
+        set_cause(shard->server, w, shard_cause_of(&w->request.to));
     }
     shard->ticks = cycles_now();
-    enum call_result result = call_run(shard, &call);
-    if (call.keys.engines != NULL) {
+    enum call_result result =
+        call_run(shard, &(struct call){&w->request, &w->reply, .retry_at_ms = &retry_at_ms});
+    if (run.keys == RUN_KEYS_ALL) {
         set_cause(shard->server, w, (struct push_cause){});
         mem_use_heap(shard->engine.heap); /* opening a key has selected its owner's heap */
     }
+    run_leave(&shard->run, &run);
     if (retry_at_ms != 0)
         w->retry_at_ms = retry_at_ms;
     return result != CALL_BLOCKED;
@@ -158,11 +159,12 @@ bool wait_queue_needs_shard_lock(const struct shard *shard, const struct request
 }
 
 static bool holds_shard_lock(const struct shard *shard) {
-    return shard->holder != NULL && shard->holder->is_shard_lock && shard->holder->passing == LOCK_PASS_NONE;
+    const struct lock_waiter *holder = shard->run->holder;
+    return holder != NULL && holder->is_shard_lock && holder->passing == LOCK_PASS_NONE;
 }
 
 bool wait_queue_lacks_txn(const struct shard *shard) {
-    if (shard->current->flags & REQUEST_LEAVES_READY)
+    if (shard->run->request->flags & REQUEST_LEAVES_READY)
         return false;
     struct wake_plan plan;
     wake_plan_init(&plan);
@@ -193,7 +195,7 @@ static enum retry_keys keys_for_retry(struct shard *shard, const struct wait_que
     if (!queue->holds_locks &&
         gate_check(shard, GATE_FOR_UNBLOCKED, w->request.command->flags, NULL) == GATE_WAIT)
         return RETRY_KEYS_NONE;
-    if (shard->stopped_by == NULL && wait_queue_lacks_values(shard, &w->request, WAIT_QUEUE_OF_SELF))
+    if (!shard_stops_all(shard) && wait_queue_lacks_values(shard, &w->request, WAIT_QUEUE_OF_SELF))
         return RETRY_KEYS_NONE;
     if (w->has_one_key)
         return RETRY_KEYS_ALL;
@@ -259,7 +261,7 @@ static void retry_clients(struct shard *shard, struct wait_queue_key *key) {
         if (keys != RETRY_KEYS_NONE) {
             entry->seen = key->events;
             if (!is_at_waker(shard, w, keys))
-                event_order_set_waker(shard, (struct push_cause){}, false);
+                shard->run->waker = (struct push_cause){};
             try_to_serve(shard, entry->part, keys == RETRY_KEYS_ALL ? NULL : &entry->name);
             continue;
         }

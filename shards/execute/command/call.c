@@ -1,31 +1,20 @@
 /* call.c: fills struct exec, runs the handler and accounts for it.
  *
- * A GET can reach its handler in many ways: locally, in a batch, after a key lock, inside EXEC, or from a script on
- * lent keys. Each must count in INFO commandstats, appear in SLOWLOG and be tracked for client-side caching in the same
- * way. So all of them describe the command in a struct call, and this file does the rest:
+ * A GET can reach its handler in many ways (plan.h). Each must count in INFO commandstats, appear in SLOWLOG and be
+ * tracked for client-side caching alike. So all of them describe the command in a struct call, and this file does the
+ * rest:
  *
  *   1. It builds the handler's struct exec. A nested command inherits the keys and the undo log of the outer one.
- *   2. It makes the request shard->current, and runs and times the handler.
+ *   2. It puts the request into the shard's run, and runs and times the handler.
  *   3. It records the statistics and the tracked keys, and appends the trailer to the reply of a fan-out's part.
  *
  *   I1  The caller holds the shard's baton.
  *   I2  A command is counted once, when it produces its reply. A call that blocks, defers or is retried is not counted
  *       here.
- *   I3  shard->current is the request while its handler runs, and has its previous value afterwards, so calls can nest.
+ *   I3  run.request is the request while its handler runs, and has its previous value afterwards, so calls can nest.
  *
  * call_run is inlined into its callers, which pass most of struct call as constants. The common path therefore pays
- * nothing for the other kinds of call.
- *
- * The ways in which a command gets here, which test/e2e/shards/test_call_matrix.py covers:
- *
- *   execute_request            a local command, a batch, each part of a fan-out, a SCAN or a one-phase EXEC
- *   lock_wait_run              any of these after a key lock; an EXEC with subscribers on other shards
- *   txn_call                   lent keys
- *   borrow_main                borrowed keys
- *   txn_global_call            a global transaction
- *   nested_run                 a command of EXEC or of a script
- *   retry_command              a blocked command whose key is ready
- *   busy_commands_run          SCRIPT KILL and the like, during a busy script */
+ * nothing for the other kinds of call. */
 #include "shards/execute/command/call.h"
 
 #include "core/base/keyhash.h"
@@ -72,12 +61,13 @@ static void inherit(struct exec *x, const struct exec *outer) {
 /* True if the handler must not delete the expired keys that it meets. That is so during CLIENT PAUSE, and whenever the
  * DEL could not take its proper place in the logs, as while a write waits for a key. */
 ATTR_HOT_INLINE bool call_pauses_expiry(const struct shard *shard, const struct call *call) {
-    if (call->keys.engines != NULL) /* a read has no reservation for its effects */
+    enum run_keys keys = call->is_plain ? RUN_KEYS_LOCAL : shard->run->keys;
+    if (keys == RUN_KEYS_ALL) /* a read has no reservation for its effects */
         return !request_may_write(call->request) || gate_stops_lazy_expiry(shard);
-    if (call->keys.lent != NULL && call->keys.lent->only_key == NULL) /* the owners have handled expiry */
+    if (keys == RUN_KEYS_LENT || keys == RUN_KEYS_BORROWED) /* the owners have handled expiry */
         return false;
     return (!key_locks_is_empty(&shard->locks) &&
-            (shard->holder != NULL || !key_locks_may_pass(&shard->locks, LOCK_PASS_READS))) ||
+            (shard->run->holder != NULL || !key_locks_may_pass(&shard->locks, LOCK_PASS_READS))) ||
            gate_stops_lazy_expiry(shard);
 }
 
@@ -91,12 +81,15 @@ ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, str
     x->first_key_hash = r->hash;
     x->conn = conn_of(shard, r);
     x->is_lazy_expiry_paused = call_pauses_expiry(shard, call);
-    /* A global transaction cannot block or defer, but a client that it tries to serve may stay blocked. */
-    x->is_nested = call->keys.engines != NULL && call->retry_at_ms == NULL;
-    x->engines = call->keys.engines;
-    x->lent = call->keys.lent;
-    x->undo = call->keys.undo;
     x->is_block_retry = call->retry_at_ms != NULL;
+    const struct run *run = shard->run;
+    if (call->is_plain || run->keys == RUN_KEYS_LOCAL)
+        return;
+    /* A global transaction cannot block or defer, but a client that it tries to serve may stay blocked. */
+    x->is_nested = run->keys == RUN_KEYS_ALL && !x->is_block_retry;
+    x->engines = run->keys == RUN_KEYS_ALL ? run->engines : NULL;
+    x->lent = run->keys != RUN_KEYS_ALL ? run->lent : NULL;
+    x->undo = run->keys == RUN_KEYS_BORROWED ? run->undo : NULL;
 }
 
 enum { CALL_RARE_FLAGS = REQUEST_NO_TOUCH | REQUEST_FROM_PRIMARY | REQUEST_MAY_RETRY };
@@ -129,8 +122,7 @@ ATTR_NOINLINE static void track(const struct shard *shard, const struct request 
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
     for (const struct key_ref *key = keys.items; key != NULL && key < keys.items + keys.count; key++) {
-        bool is_lent = x->lent != NULL && x->lent->only_key == NULL;
-        struct lent_key *lent = is_lent ? lent_set_find(x->lent, key->db, key->name) : NULL;
+        struct lent_key *lent = x->lent != NULL ? lent_set_find(x->lent, key->db, key->name) : NULL;
         if (lent != NULL)
             lent->uses.is_read_last = true;
         else if (x->engines != NULL || key->owner == shard->index)
@@ -174,10 +166,11 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     call_fill(shard, call, &x);
     if (UNLIKELY(r->flags & (REQUEST_IS_PART | CALL_RARE_FLAGS)))
         call_apply_flags(&x, r, &part);
-    const struct request *previous = shard->current;
-    shard->current = r;
+    dcheck(!call->is_plain || shard->run->request == NULL);
+    const struct request *previous = call->is_plain ? NULL : shard->run->request;
+    shard->run->request = r;
     x.begun_ticks = call->outer != NULL ? cycles_now() : shard->ticks;
-    if (call->is_in_ram)
+    if (call->is_plain)
         exec_run_in_ram(&x);
     else
         exec_run(&x);
@@ -189,8 +182,9 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     /* I2: a call that ends later is counted then, by its next run, its timeout or deferred_reply. */
     if (LIKELY(result == CALL_DONE)) {
         bool is_in_script = call->outer != NULL && call->outer->command->group == GROUP_SCRIPTING;
+        struct stats_undo *undo = call->is_plain ? NULL : shard->run->stats_undo;
         stats_record_call(shard, r, &out,
-                          (struct stats_call){ticks, reply_at, is_in_script, call->outer != NULL});
+                          (struct stats_call){undo, ticks, reply_at, is_in_script, call->outer != NULL});
     } else if (result != CALL_DEFERRED &&
                call->outer == NULL) { /* a deferred call reports this time itself */
         stats_record_time(shard, r, ticks);
@@ -203,7 +197,7 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     }
     if (receipt_has_keys(shard->receipts) && (result == CALL_DONE || result == CALL_DEFERRED))
         receipt_check_reply(shard, r);
-    shard->current = previous; /* I3 */
+    shard->run->request = previous; /* I3 */
     if (call->is_oom_out != NULL && UNLIKELY(out.error_code[0] != '\0') && strcmp(out.error_code, "OOM") == 0)
         *call->is_oom_out = true;
     if (call->db != NULL)
@@ -229,13 +223,7 @@ ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct cal
     shard_assert_baton(shard); /* I1 */
     /* The copy is made field by field, so that the caller's struct need not exist in memory. */
     if (call->outer == NULL && UNLIKELY(call->request->slot_check != 0) && slot_stats_is_on(shard))
-        return run_in_slot(shard, &(struct call){call->request,
-                                                 call->reply,
-                                                 {call->keys.lent, call->keys.engines, call->keys.undo},
-                                                 NULL,
-                                                 call->db,
-                                                 call->retry_at_ms,
-                                                 NULL,
-                                                 false});
+        return run_in_slot(shard, &(struct call){call->request, call->reply, NULL, call->db,
+                                                 call->retry_at_ms, NULL, false});
     return call_handler(shard, call);
 }

@@ -2,30 +2,23 @@
  *
  * Whatever a client can observe about a command besides its reply and effects is done here, so that it is the same for
  * a local command, a lent or global transaction, a command of EXEC or a script, and an unblocked client: command and
- * slot statistics, SLOWLOG, COMMANDLOG, HOTKEYS, client tracking and CLIENT NO-TOUCH. The caller decides where the keys
- * are, where the effects go, and when the reply is sent. */
+ * slot statistics, SLOWLOG, COMMANDLOG, HOTKEYS, client tracking and CLIENT NO-TOUCH. The caller decides when the reply
+ * is sent, and its run (run.h) says where the keys are and where the effects go. */
 #pragma once
 
 #include "shards/runtime/shard.h"
-
-/* Where a handler finds its keys. All zero: in the shard's own databases. */
-struct call_keys {
-    struct lent_set *lent;         /* lent keys, or one key of this shard (lent.h) */
-    struct engine *const *engines; /* in a global transaction; see struct exec */
-    struct undo *undo; /* with `lent`, if the caller has begun an attempt around the whole request */
-};
 
 /* Everything is borrowed. */
 struct call {
     const struct request *request;
     struct buf *reply;        /* appended to; pass it on as a buf_span, since it may reference blobs */
-    struct call_keys keys;    /* ignored with `outer`, whose keys apply */
-    const struct exec *outer; /* the running EXEC or script, for a nested command; else NULL */
+    const struct exec *outer; /* the running EXEC or script, whose keys a nested command uses; else NULL */
     int *db; /* with `outer`: receives the database that is selected afterwards; may be NULL */
     /* NULL unless a blocked command runs again. With CALL_BLOCKED, it receives exec_block.retry_at_ms. */
     int64_t *retry_at_ms;
     bool *is_oom_out; /* is set to true if the command fails with an OOM error; may be NULL */
-    bool is_in_ram;   /* the caller knows that the command can skip cold_begin_command */
+    /* The caller knows that no other request is running, and that the keys are local and in RAM. */
+    bool is_plain;
 };
 
 enum call_result {
@@ -35,7 +28,7 @@ enum call_result {
     CALL_RETRY,    /* the command changed nothing and needs more keys (txn_retry.h) */
 };
 
-/* Runs an admitted request. The caller holds the shard's baton, and with keys.engines their batons.
+/* Runs an admitted request. The caller holds the shard's baton, and with RUN_KEYS_ALL those of the keys' owners.
  *
  * A call without `outer` is timed from shard->ticks, which it advances, so that a pipeline needs one clock read per
  * command. Set shard->ticks to cycles_now() first if other work has come in between. */

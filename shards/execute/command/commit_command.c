@@ -72,7 +72,7 @@ uint64_t commit_await(struct shard *shard, const struct request *r, uint64_t lsn
 }
 
 static inline bool has_reserved_lsn(const struct shard *shard) {
-    return shard->reservation != NULL && shard->reservation->lsn != 0;
+    return shard->run->reservation != NULL && shard->run->reservation->lsn != 0;
 }
 
 /* A write that is still running has no LSN yet. `own` is the one that end_effects will give to its effects. */
@@ -81,7 +81,7 @@ uint64_t commit_await_all(struct shard *shard, const struct request *r) {
     uint64_t lsn = commit_read_all_lsn(shard);
     bool is_logged = commit->is_running && shard->aof != NULL && aof_has_new_effects(shard);
     if ((is_logged || commit->effects != 0) && !commit->is_part && (r->command->flags & CMD_WRITE)) {
-        uint64_t own = has_reserved_lsn(shard) ? shard->reservation->lsn : commit_use_lsn(commit);
+        uint64_t own = has_reserved_lsn(shard) ? shard->run->reservation->lsn : commit_use_lsn(commit);
         lsn = lsn_later(lsn, wait_for_own(shard, own | LSN_IS_REPLICATED, is_logged));
     }
     return commit_await(shard, r, lsn);
@@ -180,7 +180,7 @@ static inline uint64_t end_effects(struct shard *shard, const struct request *r,
     *is_data_out = (effects & COMMIT_EFFECT_DATA) || is_part || (is_in_aof && !commit->is_replicated);
     uint64_t lsn = 0;
     if (UNLIKELY(is_reserved))
-        lsn = shard->reservation->lsn;
+        lsn = shard->run->reservation->lsn;
     else if (UNLIKELY(is_part))
         lsn = commit_reserve(shard, true);
     else if (effects != 0 || is_logged)

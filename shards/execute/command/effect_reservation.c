@@ -37,8 +37,8 @@ void effect_reservation_reserve_part(struct shard *shard, struct effect_reservat
 
 static void enter(struct shard *shard, struct effect_reservation *reservation, struct repl_chunk *chunk,
                   enum repl_phase phase) {
-    reservation->outer = shard->reservation;
-    shard->reservation = reservation;
+    reservation->outer = shard->run->reservation;
+    shard->run->reservation = reservation;
     if (reservation->aof != NULL)
         aof_end_frame(shard);
     reservation->outer_target = effect_log_target(shard);
@@ -58,11 +58,11 @@ void effect_reservation_enter_txn(struct shard *shard, struct effect_reservation
 }
 
 void effect_reservation_leave(struct shard *shard) {
-    struct effect_reservation *reservation = shard->reservation;
+    struct effect_reservation *reservation = shard->run->reservation;
     if (reservation->aof != NULL)
         aof_leave(shard, reservation->aof);
     effect_log_leave(shard, reservation->outer_target);
-    shard->reservation = reservation->outer;
+    shard->run->reservation = reservation->outer;
 }
 
 void effect_reservation_append(struct effect_reservation *reservation, struct bytes effects) {
@@ -76,20 +76,30 @@ void effect_reservation_init_draft(struct effect_draft *draft) {
 
 void effect_reservation_end_draft(struct shard *shard, struct effect_draft *draft, bool is_kept) {
     if (is_kept) {
-        shard->reservation->noted_in->effects |= draft->reservation.effects;
+        shard->run->reservation->noted_in->effects |= draft->reservation.effects;
         effect_log_put_draft(shard, &draft->chunk);
     }
     buf_deinit(&draft->chunk.records);
 }
 
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation) {
-    dcheck(shard->reservation != reservation);
+    dcheck(shard->run->reservation != reservation);
     effect_log_close(shard, reservation->repl);
     bool is_in_aof = reservation->aof != NULL && aof_fill(shard, reservation->aof);
     uint64_t lsn = reservation->lsn;
     if (lsn == 0 && reservation->effects != 0)
         lsn = commit_reserve(shard, false);
     return lsn != 0 ? commit_fill(shard, lsn, reservation->effects, is_in_aof) : 0;
+}
+
+uint64_t effect_reservation_finish_stopped(struct shard *shard, struct effect_reservation *own,
+                                           const struct effect_reservation *first, bool has_read) {
+    if (own->lsn != 0)
+        own->effects = first->effects;
+    uint64_t seen = has_read ? commit_read_all_lsn(shard) : 0;
+    uint64_t written = effect_reservation_finish(shard, own);
+    commit_track_write_all(shard, written);
+    return lsn_later(written, seen);
 }
 
 bool effect_reservation_is_entered(const struct shard *shard) {

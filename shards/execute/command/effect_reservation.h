@@ -57,5 +57,10 @@ void effect_reservation_end_draft(struct shard *shard, struct effect_draft *draf
 /* Completes the reservation. Returns the LSN that a reply to its effects must wait for, or 0. */
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation);
 
+/* Like effect_reservation_finish, on a stopped shard, any of whose keys the transaction may have written. `first` is as
+ * in effect_reservation_enter_txn. With `has_read`, the result also covers all earlier writes. */
+uint64_t effect_reservation_finish_stopped(struct shard *shard, struct effect_reservation *own,
+                                           const struct effect_reservation *first, bool has_read);
+
 /* True if effects now go to a place before those of requests that have already run. */
 bool effect_reservation_is_entered(const struct shard *shard);

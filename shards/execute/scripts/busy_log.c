@@ -48,7 +48,7 @@ static void busy_log_on_question(struct shard *shard, struct message *message) {
 /* Logs the first line, and has the shard of the connection log the second. */
 static void busy_log_work(struct shard *shard, const struct exec *x, bool is_script, const char *advice,
                           struct bytes name, int64_t elapsed_ms) {
-    const struct reply_to *to = &((const struct shard *)x->host)->current->to;
+    const struct reply_to *to = &((const struct shard *)x->host)->run->request->to;
     struct buf client = {0};
     if (to->conn != NULL)
         buf_printf(&client, " Client: id=%" PRIu64 " addr=%s", to->conn->id, to->conn->addr);

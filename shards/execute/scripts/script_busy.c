@@ -109,15 +109,15 @@ static void busy_refuse_waiting(struct shard *shard) {
 /* Marks the shard as busy. `flags` has the state and the kind of work (enum busy_state). */
 static void busy_announce(struct shard *shard, const struct exec *x, uint64_t flags) {
     struct script_busy *busy = busy_of(shard);
-    const struct shard *runner = x->host;
+    const struct run *run = ((const struct shard *)x->host)->run;
     dcheck(atomic_load(&shard->busy->word) == 0); /* I1 */
     busy->host = shard->server->hooks->busy_loop.begin(shard);
-    atomic_store_explicit(&shard->busy->client, (uintptr_t)runner->current->to.conn, memory_order_relaxed);
+    atomic_store_explicit(&shard->busy->client, (uintptr_t)run->request->to.conn, memory_order_relaxed);
     uint64_t word = ++busy->run << BUSY_RUN_SHIFT | flags;
     /* The other shards of a writing transaction may have ended their parts, but cannot commit without this one. A
      * nested command lacks REQUEST_IS_PART, but has the fan-out of its transaction. */
-    bool holds_up_commits = runner->current->to.fanout != NULL && request_may_write(runner->current);
-    if (x->engines != NULL || x->lent != NULL || holds_up_commits)
+    bool holds_up_commits = run->request->to.fanout != NULL && request_may_write(run->request);
+    if (run->keys != RUN_KEYS_LOCAL || holds_up_commits)
         word |= BUSY_IS_GLOBAL;
     atomic_store_explicit(&shard->busy->word, word, memory_order_release);
     atomic_fetch_add_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
@@ -169,7 +169,7 @@ static void busy_set_command_state(struct shard *shard, enum busy_state state) {
 
 static void busy_announce_command(struct shard *shard, const struct exec *x, enum busy_state state,
                                   int64_t elapsed_ms) {
-    const struct request *r = ((const struct shard *)x->host)->current;
+    const struct request *r = ((const struct shard *)x->host)->run->request;
     /* A nested command does not know the rest of its transaction. */
     bool may_write = x->is_in_exec || request_may_write(r);
     busy_announce(shard, x, state | BUSY_IS_COMMAND | (may_write ? BUSY_MAY_WRITE : 0));
@@ -300,14 +300,8 @@ static bool busy_is_call_killed(struct shard *shard, const struct exec *x) {
     return run->is_due;
 }
 
-/* Returns the shard that keeps the busy state. In a global transaction this is the coordinator, although the command
- * may be running on the engine of a stopped shard. */
-static struct shard *busy_find_coordinator(struct shard *shard) {
-    return shard_stops_all(shard) ? shard->stopped_by : shard;
-}
-
 bool script_busy_check_command(void *ctx, struct exec *x, bool may_stop) {
-    struct shard *shard = busy_find_coordinator(ctx);
+    struct shard *shard = shard_runner(ctx); /* the coordinator keeps the busy state of all shards */
     struct script_busy *busy = busy_of(shard);
     bool is_killed = false;
     if (UNLIKELY(script_busy_is_due(shard)) && x->host != NULL) {
@@ -323,7 +317,7 @@ bool script_busy_check_command(void *ctx, struct exec *x, bool may_stop) {
 }
 
 void script_busy_end_command(void *ctx) {
-    struct shard *shard = busy_find_coordinator(ctx);
+    struct shard *shard = shard_runner(ctx);
     struct script_busy *busy = busy_of(shard);
     if (LIKELY(busy->seen_ns == 0) || busy->is_serving)
         return;

@@ -197,12 +197,12 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
     if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) ||
-        UNLIKELY(shard->current->user != 0 || shard->engine.is_replica || shard->slots ||
+        UNLIKELY(shard->run->request->user != 0 || shard->engine.is_replica || shard->slots ||
                  !gate_is_open(shard))) {
         struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv, run->db};
         struct buf error;
         buf_init(&error);
-        if (UNLIKELY(!acl_enforce_check_nested(shard, shard->current, &acl_request, &error) ||
+        if (UNLIKELY(!acl_enforce_check_nested(shard, shard->run->request, &acl_request, &error) ||
                      gate_refuses_for_readers(shard, command, argc, argv, &error) ||
                      scripting_refuses(shard, run, command, &error) ||
                      !scripting_serves_slot(run, &acl_request, &error))) {
@@ -238,7 +238,7 @@ static bool scripting_may_call(void *ctx, struct script_run *run, const struct c
                                const struct bytes *argv) {
     const struct shard *shard = ctx;
     struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv, run->db};
-    return acl_enforce_is_allowed(shard, shard->current->user, &acl_request);
+    return acl_enforce_is_allowed(shard, shard->run->request->user, &acl_request);
 }
 
 static int scripting_collate(void *ctx, const char *a, const char *b) {
@@ -248,8 +248,8 @@ static int scripting_collate(void *ctx, const char *a, const char *b) {
 static void scripting_log(void *ctx, int level, struct bytes text) {
     const struct shard *shard = ctx;
     enum loglevel loglevel = (enum loglevel)(LOGLEVEL_DEBUG + level);
-    if (shard->undo != NULL)
-        undo_hold_log_line(shard->undo, loglevel, text);
+    if (shard->run->undo != NULL)
+        undo_hold_log_line(shard->run->undo, loglevel, text);
     else
         logger_log(&shard->server->logger, loglevel, "%.*s", (int)text.len, text.ptr);
 }
@@ -274,8 +274,8 @@ static void scripting_refused(void *ctx, const struct command *command, struct b
 static uint64_t scripting_take_random(void *ctx) {
     struct shard *shard = ctx;
     uint64_t random = script_state_take_random(shard->server->script_state, &shard->engine.rng);
-    if (shard->undo != NULL)
-        shard->undo->random.script = random;
+    if (shard->run->undo != NULL)
+        shard->run->undo->random.script = random;
     return random;
 }
 
@@ -345,7 +345,7 @@ int64_t scripting_due_ms(const struct shard *shard) {
 
 /* Applies the script's flags in cluster mode. Returns false after replying with an error. */
 static bool scripting_admit_in_cluster(struct shard *shard, const struct script_run *run) {
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     shard->scripting->run.slots = (struct slot_check_script){
         .slot = r->slot_check ? (int)request_slot(r) : -1,
         .allows_cross_slot = !(run->flags & SCRIPT_HAS_FLAGS) || (run->flags & SCRIPT_ALLOW_CROSS_SLOT),
@@ -507,7 +507,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     size_t reply_at = x->out->buf->len;
     shard->scripting->busy.script = run;
     shard->scripting->run.call = call;
-    run->may_suspend = x->undo != NULL && x->undo->borrower != NULL;
+    run->may_suspend = shard->run->keys == RUN_KEYS_BORROWED;
     shard->engine.script_fieldsets.bytes_max = scripting_memory_limit(shard->engine.config);
     scripting_run_in_vm(shard, run, call);
     (void)fieldsets_drop_all(fieldsets_of_script(&shard->engine));

@@ -25,9 +25,9 @@
 #include "shards/request/inflight/reply.h"
 #include "shards/request/stats/commandlog.h"
 #include "shards/runtime/batch.h"
-#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
+#include "shards/runtime/outbox.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/memory_limits.h"
@@ -277,8 +277,11 @@ void batch_run(struct shard *shard, struct message *message) {
         delivery_prefetch_reply(shard, batch->from, message);
         due_at = BATCH_PREFETCH_ITEMS;
     }
-    const struct blob_list *outer_blobs = shard->host.arg_blobs;
-    shard->host.arg_blobs = &batch->blobs;
+    struct run run;
+    if (UNLIKELY(batch->blobs.count != 0)) {
+        run_enter(&shard->run, &run);
+        run.arg_blobs = &batch->blobs;
+    }
     bool has_logs = shard->has_lsns || effect_log_is_on(shard) || batch->commit_member != NULL;
     if (UNLIKELY(has_logs))
         batch_begin_effects(shard, batch);
@@ -303,7 +306,8 @@ void batch_run(struct shard *shard, struct message *message) {
         (void)batch_time(shard, batch, batch->count);
     if (UNLIKELY(has_events))
         notify_end_batch(shard);
-    shard->host.arg_blobs = outer_blobs;
+    if (UNLIKELY(batch->blobs.count != 0))
+        run_leave(&shard->run, &run);
     if (UNLIKELY(has_logs))
         batch_end_effects(shard, batch);
     if (UNLIKELY(has_logs || has_events))

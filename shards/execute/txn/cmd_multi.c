@@ -59,7 +59,7 @@ void cmd_watch(struct exec *x) {
     for (int i = 1; i < x->argc; i++) {
         key_expire_if_due(x, x->argv[i]); /* expiring before WATCH is not a change */
         uint64_t hash = keyhash_hash(x->argv[i], x->engine->hash_seed);
-        watch_add(shard, shard->current->to.conn, x->db, x->argv[i], hash);
+        watch_add(shard, shard->run->request->to.conn, x->db, x->argv[i], hash);
     }
     resp_ok(x->out);
 }
@@ -96,7 +96,7 @@ static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
     struct acl_request acl_request = {ACL_CONTEXT_EXEC, call->command, call->argc, call->argv, *call->db};
     struct buf error;
     buf_init(&error);
-    bool is_allowed = acl_enforce_check_nested(shard, shard->current, &acl_request, &error);
+    bool is_allowed = acl_enforce_check_nested(shard, shard->run->request, &acl_request, &error);
     if (!is_allowed) {
         resp_error(x->out, buf_bytes(&error));
         stats_record_rejected(shard, NULL, buf_bytes(&error));
@@ -154,7 +154,7 @@ static bool exec_skips(struct exec *x, const struct command *command, bool may_s
 static bool exec_is_between_roles(const struct exec *x, const struct command *command) {
     const struct shard *shard = x->host;
     return UNLIKELY(x->engine->is_replica) && !x->is_from_primary && (command->flags & CMD_WRITE) &&
-           (shard->current->flags & REQUEST_HOLDS_CLIENTS) && !atomic_load(&shard->server->is_replica);
+           (shard->run->request->flags & REQUEST_HOLDS_CLIENTS) && !atomic_load(&shard->server->is_replica);
 }
 
 /* Returns false if the attempt has failed. */
@@ -172,14 +172,14 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     int db = x->db;
     bool is_last_denied = false;
     bool has_run = true;
-    const struct request *outer = shard->current;
-    struct request request = *outer;
+    struct request request = *shard->run->request;
     /* A subscription would outlast an ACL change since admission, so check the user's current permissions. */
     if (batch->subscribes && request.user == 0)
         request.user = x->conn->acl_user_id;
-    shard->current = &request;
-    const struct blob_list *outer_blobs = shard->host.arg_blobs;
-    shard->host.arg_blobs = &batch->blobs;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.request = &request;
+    run.arg_blobs = &batch->blobs;
     x->engine->work.query_ns = 0;
     unsigned stoppable_end = exec_find_stoppable_end(batch);
     struct nested_memory memory;
@@ -216,8 +216,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     }
     nested_memory_end(&memory, x);
     effect_log_set_step(shard, 0);
-    shard->host.arg_blobs = outer_blobs;
-    shard->current = outer;
+    run_leave(&shard->run, &run);
     if (UNLIKELY(x->out->errors != 0))
         exec_set_failures(x, is_last_denied); /* as in Redis, only the last command's error counts */
 
@@ -265,7 +264,7 @@ static void exec_run_at(struct exec *x, struct multi_batch *batch) {
 static bool exec_refuse_late(struct exec *x, const struct multi_batch *batch) {
     const struct shard *shard = x->host;
     bool is_late = batch->retry_subject != 0 || (batch->flags & CMD_ADMIN) ||
-                   (shard->current->flags & REQUEST_HOLDS_CLIENTS);
+                   (shard->run->request->flags & REQUEST_HOLDS_CLIENTS);
     if (!is_late || x->is_from_primary)
         return false;
     struct buf error = {0};
@@ -296,9 +295,9 @@ static void exec_run_batch(struct exec *x, struct multi_batch *batch) {
 /* EXEC. Frees the queued commands, unless they are a part of a one-phase EXEC or may be retried. */
 void cmd_exec(struct exec *x) {
     struct shard *shard = x->host;
-    struct multi_batch *batch = shard->current->multi;
+    struct multi_batch *batch = shard->run->request->multi;
     /* The shards of a global or one-phase transaction have agreed on its time already. */
-    if (x->engines == NULL && !(shard->current->flags & REQUEST_SHARES_CLOCK))
+    if (shard->run->keys != RUN_KEYS_ALL && !(shard->run->request->flags & REQUEST_SHARES_CLOCK))
         shard_update_clock(shard);
     if (!exec_is_clean(x, batch))
         resp_null_array(x->out);

@@ -9,16 +9,8 @@
  * maxmemory. Other files explain the baton and visits (baton.h), multicasts and the serial order (delivery.h), and log
  * sequence numbers, or LSNs (commit.c).
  *
- * The txn_* files are for requests that need several shards at once. plan.c chooses one of four main ways, listed here
- * from the cheapest:
- *
- *   txn_one_phase.h   each owner runs its own commands      an EXEC of INCR a and INCR b
- *   txn_lend.h        the keys move to the coordinator      RENAME a b; the same EXEC after WATCH a
- *   txn_borrow.h      they move when they are needed        a script that computes the names of its keys
- *   txn_global.h      the coordinator stops the shards      an EXEC with DBSIZE
- *
- * Such requests lock keys (key_locks.h), and so make other requests wait. Suppose `RENAME a b` has lent `a` to its
- * coordinator, and three requests then arrive on the owner of `a`:
+ * Requests that need several shards at once (plan.h) lock keys (key_locks.h), and so make other requests wait. Suppose
+ * `RENAME a b` has lent `a` to its coordinator, and three requests then arrive on the owner of `a`:
  *
  *   GET a      waits in the queue of `a` (lock_wait.h), and replies later
  *   GET x      runs at once, although it arrived later
@@ -51,7 +43,6 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
-#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/inflight/request_keys.h"
@@ -84,10 +75,24 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
     return false;
 }
 
+ATTR_NOINLINE static void execute_serve_woken(struct shard *shard, const struct request *r) {
+    shard_update_clock(shard);
+    uint64_t receipts = receipt_count(shard->receipts);
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.waker = r->to.conn != NULL ? shard_cause_of(&r->to) : (struct push_cause){};
+    run.is_waker_pipelined = r->flags & REQUEST_IS_PIPELINED;
+    wait_queue_serve_after(shard, r);
+    run_leave(&shard->run, &run);
+    if (receipt_count(shard->receipts) != receipts) /* the served clients have caused pushes */
+        receipt_hold_reply(shard, r);
+}
+
 /* Runs the call, and then serves the blocked clients that it has woken (I3). Outputs the LSN that the reply depends on
  * (commit.h). Returns true if the reply was appended. */
 ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, uint64_t *lsn_out) {
     const struct request *r = call->request;
+    dcheck(shard->run->keys == RUN_KEYS_LOCAL);
     if (UNLIKELY(r->flags & REQUEST_IS_STREAMED) && wait_queue_has_pending(shard->wait_queue))
         wait_queue_serve_before(shard, r);
     if (UNLIKELY(shard->has_lsns))
@@ -98,18 +103,8 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
     if (UNLIKELY(result == CALL_RETRY))
         txn_retry(shard, r);
     bool has_woken = wait_queue_is_due(shard->wait_queue);
-    if (UNLIKELY(has_woken)) {
-        shard_update_clock(shard);
-        uint64_t receipts = receipt_count(shard->receipts);
-        if (r->to.conn != NULL)
-            event_order_set_waker(shard,
-                                  (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator},
-                                  r->flags & REQUEST_IS_PIPELINED);
-        wait_queue_serve_after(shard, r);
-        event_order_set_waker(shard, (struct push_cause){}, false);
-        if (receipt_count(shard->receipts) != receipts) /* the served clients have caused pushes */
-            receipt_hold_reply(shard, r);
-    }
+    if (UNLIKELY(has_woken))
+        execute_serve_woken(shard, r);
     *lsn_out = UNLIKELY(shard->has_lsns) ? commit_end(shard, r) : 0;
     if (UNLIKELY(has_woken)) {
         wait_queue_send_replies(shard, *lsn_out);
@@ -171,7 +166,7 @@ bool execute_request_unlocked(struct shard *shard, const struct request *r, stru
 
 /* True if memory may have been used since the request was admitted. */
 static inline bool execute_has_waited(const struct shard *shard, const struct request *r) {
-    return r->to.coordinator != shard->index || shard->running.message || shard->holder;
+    return r->to.coordinator != shard->index || shard->running.message || shard->run->holder;
 }
 
 bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {
@@ -231,5 +226,5 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
                         (UNLIKELY(shard->engine.may_have_stubs) && r->command->scope != SCOPE_KEY);
     if ((needs_checks && need != KEYS_NEED_NOTHING) || UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_with_checks(shard, r, out, false, lsn_out);
-    return execute_call(shard, &(struct call){.request = r, .reply = out, .is_in_ram = true}, lsn_out);
+    return execute_call(shard, &(struct call){.request = r, .reply = out, .is_plain = true}, lsn_out);
 }

@@ -162,7 +162,7 @@ ATTR_LINK_INLINE enum keys_need keys_find_need(struct shard *shard, const struct
 }
 
 ATTR_LINK_INLINE bool keys_would_block(const struct shard *shard, int db, struct bytes name) {
-    return UNLIKELY(shard->tier != NULL) && tier_fetch_would_block(shard, shard->current, db, name);
+    return UNLIKELY(shard->tier != NULL) && tier_fetch_would_block(shard, shard->run->request, db, name);
 }
 
 ATTR_LINK_INLINE bool keys_lack_room(const struct exec *x) {
@@ -170,11 +170,11 @@ ATTR_LINK_INLINE bool keys_lack_room(const struct exec *x) {
     if (LIKELY(shard->tier == NULL) || exec_is_replay(x))
         return false;
     if (x->engines == NULL && x->lent == NULL)
-        return tier_fetch_refuses_writes(shard, shard->current);
+        return tier_fetch_refuses_writes(shard, shard->run->request);
     bool lacks_room = false;
     for (unsigned i = 0; x->engines != NULL && i < shard->server->shard_count; i++)
         lacks_room |=
-            x->engines[i] != NULL && tier_fetch_refuses_writes(shard->server->shards[i], shard->current);
+            x->engines[i] != NULL && tier_fetch_refuses_writes(shard->server->shards[i], shard->run->request);
     for (unsigned i = 0; x->lent != NULL && i < x->lent->key_count; i++)
         lacks_room |= x->lent->keys[i].read_error == REPLY_ERR_OOM;
     return lacks_room;

@@ -21,9 +21,9 @@
 #include "shards/request/inflight/request_keys.h"
 #include "shards/request/stats/stats.h"
 #include "shards/request/waiting/busy.h"
-#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/key_locks.h"
+#include "shards/runtime/outbox.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/task.h"
 #include "shards/storage/memory/eviction.h"
@@ -102,9 +102,10 @@ static bool lock_wait_make_room(struct shard *shard, struct deferred *p) {
  * deferred copy. */
 static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
     bool is_answered = true;
-    const struct blob_list *outer_blobs = shard->host.arg_blobs;
-    shard->host.arg_blobs = &p->blobs;
-    shard->holder = &p->claim.waiter;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.arg_blobs = &p->blobs;
+    run.holder = &p->claim.waiter;
     if (lock_wait_make_room(shard, p)) {
         effect_reservation_enter(shard, &p->reservation, REPL_PHASE_COMMAND);
         uint64_t begun = shard->ticks = cycles_now();
@@ -112,8 +113,7 @@ static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
         p->ticks = shard->ticks - begun;
         effect_reservation_leave(shard);
     }
-    shard->holder = NULL;
-    shard->host.arg_blobs = outer_blobs;
+    run_leave(&shard->run, &run);
     return is_answered;
 }
 

@@ -48,7 +48,7 @@ void lock_wait_begin(struct shard *shard, const struct request *request);
  * not be locked. With deferred->conditions, the request keeps its locks until these are met. */
 void lock_wait_enter(struct shard *shard, struct deferred *deferred);
 
-/* Calls lock_wait_enter on shard `owner`, as a part of this iteration's ordered multicast (callback.h). Takes the
+/* Calls lock_wait_enter on shard `owner`, as a part of this iteration's ordered multicast (outbox.h). Takes the
  * request when the outbox is pushed. */
 void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferred, unsigned part);
 

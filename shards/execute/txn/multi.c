@@ -98,10 +98,11 @@ int multi_db_after(const struct shard *shard, const struct command *command, con
 }
 
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {
-    shard_conn_of(conn)->multi->db = multi_db_after(conn->host->ctx, command, argv, multi_db(conn));
+    const struct shard *shard = conn->host->ctx;
+    shard_conn_of(conn)->multi->db = multi_db_after(shard, command, argv, multi_db(conn));
     if (shard_conn_of(conn)->multi->is_aborted) /* EXEC will abort anyway */
         return;
-    multi_batch_add(shard_conn_of(conn)->multi->queue, command, argc, argv, conn->host->arg_blobs);
+    multi_batch_add(shard_conn_of(conn)->multi->queue, command, argc, argv, shard->run->arg_blobs);
     multi_sync_conn(conn);
 }
 

@@ -1,11 +1,11 @@
 /* nested_call.c: checks what a nested command can access, and runs it.
  *
- * What is accessible depends on where the outer command runs:
+ * What is accessible depends on where the keys of the outer command are (enum run_keys):
  *
- *   - On a key owner: the outer command's keys, and any other unlocked key of that shard.
- *   - In a cross-shard transaction: the lent keys, but not a cold value that none of its commands has declared.
- *   - In a borrower: any key, after a wait.
- *   - In a global transaction, or with a single shard: everything.
+ *   local      the outer command's keys and any other unlocked key of that shard; with a single shard, everything
+ *   lent       the lent keys, but not a cold value that none of the commands has declared
+ *   borrowed   any key, after a wait
+ *   all        everything
  *
  * Whole-keyspace commands run once per shard, synchronously, and their replies are merged like a fan-out's
  * (fanout.h). SCAN walks over the engines itself. */
@@ -38,9 +38,10 @@
 /* True if a request that runs on this shard's own keys may use what the lock guards. One that has waited for single
  * keys precedes, in the logs, the later changes of all other keys. */
 static bool nested_can_pass_lock(const struct shard *shard, uint64_t hash) {
-    if (shard->holder == NULL)
+    const struct lock_waiter *holder = shard->run->holder;
+    if (holder == NULL)
         return !key_locks_is_locked(&shard->locks, hash);
-    return shard->holder->is_shard_lock || key_locks_is_held_by(&shard->locks, hash, shard->holder);
+    return holder->is_shard_lock || key_locks_is_held_by(&shard->locks, hash, holder);
 }
 
 static bool nested_can_access_key(const struct shard *shard, const struct exec *outer,
@@ -87,7 +88,7 @@ static bool nested_can_access_all(const struct shard *shard, const struct exec *
  * use those. */
 static enum exec_reach nested_reach_alone(struct shard *shard, const struct exec *x,
                                           const struct key_list *keys) {
-    bool may_use_others = x->lent != NULL || shard->holder == NULL || shard->holder->is_shard_lock;
+    bool may_use_others = x->lent != NULL || shard->run->holder == NULL || shard->run->holder->is_shard_lock;
     enum exec_reach reach = EXEC_REACH_HERE;
     for (const struct key_ref *key = keys->items; key < keys->items + keys->count; key++) {
         if (may_use_others && nested_find_lack(shard, x, key) == UNDO_NOT_FAILED)
@@ -272,14 +273,14 @@ ATTR_NOINLINE static void nested_run_limited(struct shard *shard, struct call *c
     nested_memory_record(call->outer, r, is_refused);
     struct undo *undo = call->outer->undo;
     /* The undo log keeps what the earlier writes have deleted. The write may fit in a retry, which has no undo log. */
-    if (UNLIKELY(is_refused) && undo != NULL && shard->nested_memory->has_written &&
+    if (UNLIKELY(is_refused) && undo != NULL && shard->run->nested_memory->has_written &&
         verdict != NESTED_MEMORY_DEPENDS)
         undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
 }
 
 static void nested_run_prepared(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
     struct shard *shard = outer->host;
-    struct request r = *shard->current;
+    struct request r = *shard->run->request;
     r.command = nested->command;
     r.argc = nested->argc;
     r.argv = nested->argv;
@@ -314,7 +315,7 @@ static bool nested_is_provided(const struct exec *outer, const struct nested_cal
 /* Notes a call of TIME, or the keys of a later call. A borrower records its keys when it commits. */
 ATTR_NOINLINE static void nested_note_time(struct exec *outer, const struct nested_call *call) {
     const struct shard *shard = outer->host;
-    if (outer->undo != NULL && outer->undo->borrower != NULL) {
+    if (shard->run->keys == RUN_KEYS_BORROWED) {
         if (call->command->scope == SCOPE_CONN)
             txn_borrow_note_time(outer->undo->borrower);
         return;

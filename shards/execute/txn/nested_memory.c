@@ -49,13 +49,13 @@ static uint64_t credit_for(int argc, const struct bytes *argv) {
 void nested_memory_begin(struct nested_memory *memory, const struct exec *x, struct bytes source) {
     struct shard *shard = x->host;
     if (!x->is_in_exec) {
-        dcheck(shard->nested_memory == NULL);
+        dcheck(shard->run->nested_memory == NULL);
         *memory = (struct nested_memory){.credit_bytes = CREDIT_BYTES_MIN, .lacks_room = keys_lack_room(x)};
-        shard->nested_memory = memory;
+        shard->run->nested_memory = memory;
     }
-    shard->nested_memory->unchecked_source = source;
+    shard->run->nested_memory->unchecked_source = source;
     if (memory_limits_apply(shard))
-        shard->nested_memory->credit_bytes += credit_for(x->argc, x->argv);
+        shard->run->nested_memory->credit_bytes += credit_for(x->argc, x->argv);
 }
 
 void nested_memory_end(struct nested_memory *memory, const struct exec *x) {
@@ -63,12 +63,12 @@ void nested_memory_end(struct nested_memory *memory, const struct exec *x) {
         return;
     mem_free(memory->key_hashes);
     DYNARRAY_DEINIT(&memory->dbs);
-    ((struct shard *)x->host)->nested_memory = NULL;
+    ((struct shard *)x->host)->run->nested_memory = NULL;
 }
 
 void nested_memory_exclude(struct shard *shard, int64_t bytes) {
-    shard->nested_memory->growth.start_bytes += bytes;
-    shard->nested_memory->growth.last_bytes += bytes;
+    shard->run->nested_memory->growth.start_bytes += bytes;
+    shard->run->nested_memory->growth.last_bytes += bytes;
 }
 
 bool nested_memory_applies(const struct exec *outer, const struct command *command) {
@@ -86,7 +86,7 @@ static struct nested_db_room *find_db_room(const struct nested_memory *memory, i
 
 /* Returns by how much the room of a limited database exceeds what the request has left there. */
 static uint64_t update_db_room(struct shard *shard, int db, uint64_t overdraft_bytes) {
-    struct nested_memory *memory = shard->nested_memory;
+    struct nested_memory *memory = shard->run->nested_memory;
     int64_t bytes =
         (int64_t)MIN_OF(memory_limits_room_bytes(shard, db, overdraft_bytes, 0), (uint64_t)INT64_MAX / 2);
     if (find_db_room(memory, db) == NULL)
@@ -98,7 +98,7 @@ static uint64_t update_db_room(struct shard *shard, int db, uint64_t overdraft_b
 
 /* Records the growth up to `used`, the bytes of the held shards, and returns the room for a write to `db`. */
 static struct nested_room update_room(struct shard *shard, int db, int64_t used) {
-    struct nested_memory *memory = shard->nested_memory;
+    struct nested_memory *memory = shard->run->nested_memory;
     struct eviction *limit = memory_limits_of(shard, db);
     struct nested_growth *growth = &memory->growth;
     if (!growth->is_measured)
@@ -126,7 +126,7 @@ static bool has_room(struct shard *shard, int db, struct nested_room room, uint6
 }
 
 struct nested_room nested_memory_room(const struct shard *shard, int db) {
-    const struct nested_memory *memory = shard->nested_memory;
+    const struct nested_memory *memory = shard->run->nested_memory;
     return memory != NULL && memory->room.limit == memory_limits_of(shard, db) ? memory->room
                                                                                : (struct nested_room){0};
 }
@@ -180,7 +180,7 @@ static bool is_refused_key(const struct nested_memory *memory, uint64_t hash) {
 /* Returns true if the command may use a key of a refused command. With `must_add`, its keys become such keys. Databases
  * are not told apart, because COPY and MOVE use one name in two of them. */
 static bool match_keys(struct shard *shard, const struct request *r, bool must_add) {
-    struct nested_memory *memory = shard->nested_memory;
+    struct nested_memory *memory = shard->run->nested_memory;
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
@@ -204,7 +204,7 @@ static bool match_keys(struct shard *shard, const struct request *r, bool must_a
 
 enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const struct request *r) {
     struct shard *shard = outer->host;
-    struct nested_memory *memory = shard->nested_memory;
+    struct nested_memory *memory = shard->run->nested_memory;
     if (UNLIKELY(memory->lacks_room))
         return NESTED_MEMORY_FULL;
     if (UNLIKELY(memory->refuses_all || (memory->key_count != 0 && match_keys(shard, r, false))))
@@ -240,7 +240,7 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
 
 void nested_memory_record(const struct exec *outer, const struct request *r, bool is_refused) {
     struct shard *shard = outer->host;
-    struct nested_memory *memory = shard->nested_memory;
+    struct nested_memory *memory = shard->run->nested_memory;
     memory->room = (struct nested_room){0};
     eviction_release_claim(memory_limits_of(shard, r->db)); /* a script may go on for long */
     memory->has_written |= !is_refused;

@@ -63,7 +63,7 @@ struct nested_memory {
     uint64_t *key_hashes; /* the keys of the refused commands */
 };
 
-/* Call around the commands of an EXEC or script, whose handler has `x`. Sets shard->nested_memory. A script inside EXEC
+/* Call around the commands of an EXEC or script, whose handler has `x`. Sets run.nested_memory. A script inside EXEC
  * shares the state of the transaction, and leaves `memory` unused. `source` is that of the script or of the
  * function's library, and is empty for EXEC. */
 void nested_memory_begin(struct nested_memory *memory, const struct exec *x, struct bytes source);

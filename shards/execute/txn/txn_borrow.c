@@ -70,9 +70,7 @@ struct borrow_rules {
 
 /* The state of a running request that is kept in its shard. */
 struct borrow_context {
-    const struct request *current;
-    const struct blob_list *arg_blobs;
-    struct nested_memory *nested_memory;
+    struct run *run; /* the innermost; NULL until the borrower starts */
     struct engine_work work;
     struct buf monitor_lines;
     bool has_dropped_lines;
@@ -95,11 +93,11 @@ struct txn_borrow {
     struct undo undo;
     struct effect_draft draft;
     struct effect_reservation no_frame;
+    struct run run;                /* the base of the runs on its fiber */
     struct borrow_context context; /* the borrower's, or while it runs the shard's */
     struct borrow_rules rules;
     uint64_t ticks;         /* of running */
     unsigned checked_count; /* of loans, at the last txn_borrow_check */
-    bool is_started;        /* it has a fiber or has had one */
     bool has_begun;         /* the handler has been called */
     bool has_fixed_time;    /* I4 */
     bool knows_time;        /* it has called TIME */
@@ -155,12 +153,9 @@ static void borrow_swap_context(struct txn_borrow *b) {
     struct shard *shard = b->shard;
     struct borrow_context next = b->context;
     txn_retry_swap_random(shard, &next.random);
-    b->context = (struct borrow_context){
-        shard->current,        shard->host.arg_blobs,       shard->nested_memory, shard->engine.work,
-        shard->monitor->lines, shard->monitor->has_dropped, next.random,          shard->engine.now_us};
-    shard->current = next.current;
-    shard->host.arg_blobs = next.arg_blobs;
-    shard->nested_memory = next.nested_memory;
+    b->context =
+        (struct borrow_context){run_switch(&shard->run, next.run), shard->engine.work, shard->monitor->lines,
+                                shard->monitor->has_dropped,       next.random,        shard->engine.now_us};
     shard->engine.work = next.work;
     shard->monitor->lines = next.monitor_lines;
     shard->monitor->has_dropped = next.has_dropped_lines;
@@ -222,12 +217,12 @@ static bool borrow_review(struct txn_borrow *b) {
 static bool borrow_wait(struct txn_borrow *b) {
     struct shard *shard = b->shard;
     uint64_t begun = cycles_now();
-    int64_t used_bytes = shard->nested_memory != NULL ? eviction_used_bytes(shard->eviction) : 0;
+    int64_t used_bytes = shard->run->nested_memory != NULL ? eviction_used_bytes(shard->eviction) : 0;
     if (!b->options.suspend(shard, b->fiber))
         return borrow_fail(b, UNDO_NEEDS_KEY);
     for (const struct undo_caller *caller = b->undo.callers; caller != NULL; caller = caller->outer)
         caller->x->begun_ticks += shard->ticks - begun;
-    if (shard->nested_memory != NULL)
+    if (shard->run->nested_memory != NULL)
         nested_memory_exclude(shard, eviction_used_bytes(shard->eviction) - used_bytes);
     if (!b->has_fixed_time)
         shard_update_clock(shard);
@@ -351,10 +346,8 @@ static void borrow_main(void *ctx) {
     if (undo_has_failed(&b->undo) || !borrow_prepare(b))
         return;
     b->has_begun = true;
-    struct call call = {.request = &b->placed.request,
-                        .reply = &b->placed.reply,
-                        .keys = {.lent = &b->placed.loans->lent, .undo = &b->undo}};
-    enum call_result result = call_run(b->shard, &call);
+    enum call_result result =
+        call_run(b->shard, &(struct call){.request = &b->placed.request, .reply = &b->placed.reply});
     must(result == CALL_DONE || (result == CALL_RETRY && undo_has_failed(&b->undo)));
 }
 
@@ -441,6 +434,7 @@ static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
 /* Commits or rolls back the entered borrower, and leaves it. Returns true if it has committed. */
 static bool borrow_end(struct txn_borrow *b) {
     struct shard *shard = b->shard;
+    dcheck(shard->run == &b->run);
     bool is_kept = !undo_has_failed(&b->undo);
     if (is_kept)
         borrow_learn(b);
@@ -461,7 +455,7 @@ static bool borrow_end(struct txn_borrow *b) {
 static enum call_result borrow_finish(struct shard *shard, struct txn_lend_placed *placed) {
     struct txn_borrow *b = CONTAINER_OF(placed, struct txn_borrow, placed);
     struct multi_batch *batch = placed->request.multi;
-    b->context.current = &placed->request;
+    b->run.request = &placed->request;
     borrow_enter(b);
     if (borrow_check_recalls(b) && !notify_has_same_receivers(&b->undo))
         undo_fail(&b->undo, UNDO_NEEDS_KEY);
@@ -564,7 +558,7 @@ void txn_borrow_begin(struct shard *shard, const struct request *r, struct txn_b
     needs->keys = (struct buf){0};
     placed->request = *r;
     placed->request.argv = placed->argv =
-        request_share_args(r->argc, r->argv, shard->host.arg_blobs, &placed->blobs);
+        request_share_args(r->argc, r->argv, shard->run->arg_blobs, &placed->blobs);
     placed->loans = loan_set_new(shard, r, needs->age != 0 ? needs->age : borrow_next_age(shard));
     placed->loans->view_sequence = b->rules.view_sequence;
     placed->loans->on_change = borrow_on_change;
@@ -587,13 +581,13 @@ static void borrow_start(struct txn_borrow *b) {
     struct shard *shard = b->shard;
     struct txn_borrowers *all = shard->borrowers;
     struct borrow_context *context = &b->context;
-    b->is_started = true;
     b->fiber = all->idle_fibers.count != 0 ? DYNARRAY_POP(&all->idle_fibers) : fiber_new();
     resp_out_init(&b->out, &b->placed.reply, b->placed.request.proto);
     b->x = (struct exec){
         .engine = &shard->engine, .out = &b->out, .host = shard, .lent = &b->placed.loans->lent};
     effect_reservation_init_draft(&b->draft);
-    context->arg_blobs = &b->placed.blobs;
+    b->run = (struct run){.arg_blobs = &b->placed.blobs, .keys = RUN_KEYS_BORROWED, .lent = b->x.lent};
+    context->run = &b->run;
     context->clock_us = shard->engine.now_us;
     exec_init_work(&context->work);
     if (context->random.commands.state[0] == 0)
@@ -605,7 +599,7 @@ static void borrow_run(struct txn_borrow *b) {
     struct shard *shard = b->shard;
     struct txn_borrowers *all = shard->borrowers;
     uint64_t begun = shard->ticks = cycles_now();
-    bool is_new = !b->is_started;
+    bool is_new = b->context.run == NULL;
     if (is_new)
         borrow_start(b);
     borrow_enter(b);

@@ -18,8 +18,6 @@
 #include "shards/execute/txn/txn_global.h"
 
 #include "core/base/mem.h"
-#include "core/base/min_max.h"
-#include "core/exec/key_view.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
@@ -28,7 +26,6 @@
 #include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
-#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate.h"
@@ -38,8 +35,8 @@
 #include "shards/request/inflight/reply.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/request/inflight/scatter_gather.h"
-#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/outbox.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
 #include "shards/storage/memory/held_usage.h"
@@ -55,7 +52,8 @@ struct txn_global_part {
     struct txn_global *txn;
     struct shard *owner;
     struct effect_reservation reservation; /* I4 */
-    uint64_t lsn;                          /* the LSN of this shard that the reply depends on */
+    struct run run, yield_run;
+    uint64_t lsn; /* the LSN of this shard that the reply depends on */
 };
 
 struct txn_global {
@@ -199,53 +197,49 @@ void txn_global_safepoint(struct shard *shard) {
     baton_reacquire(&shard->baton);
 }
 
-static void txn_global_set_stopped_by(const struct txn_global *txn, struct shard *shard) {
-    for (unsigned i = 0; i < txn->part_count; i++)
-        txn->parts[i].owner->stopped_by = shard;
-}
-
-static void txn_global_release_batons(struct shard *shard, const struct txn_global *txn) {
-    struct shard_set all = server_all_shards(shard->server);
-    txn_global_set_stopped_by(txn, NULL);
-    visit_release_shards(shard, &all);
-}
-
-static void txn_global_take_batons(struct shard *shard, const struct txn_global *txn) {
+static void txn_global_take_batons(struct shard *shard) {
     struct shard_set all = server_all_shards(shard->server);
     (void)visit_stop_shards(shard, &all, NULL); /* I2 */
-    txn_global_set_stopped_by(txn, shard);
     held_usage_begin(shard);
     shard->server->actor = shard;
 }
 
 /* ---- running ---- */
 
-static void txn_global_enter_reservations(struct txn_global *txn) {
-    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++)
-        effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
-}
-
-static void txn_global_set_cause(const struct txn_global *txn, struct push_cause cause) {
-    for (unsigned i = 0; i < txn->part_count; i++)
-        txn->parts[i].owner->cause = cause;
-}
-
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx) {
     struct txn_global *txn = shard->global_txns->running;
-    struct push_cause cause = shard->cause;
-    txn_global_set_cause(txn, (struct push_cause){0});
-    for (unsigned i = 0; i < txn->part_count; i++)
-        effect_reservation_leave(txn->parts[i].owner);
-    txn_global_release_batons(shard, txn);
+    struct shard_set all = server_all_shards(shard->server);
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        effect_reservation_leave(part->owner);
+        run_enter(&part->owner->run, &part->yield_run);
+        part->yield_run.keys = RUN_KEYS_LOCAL;
+        part->yield_run.stopped_by = NULL;
+        part->yield_run.cause = (struct push_cause){};
+    }
+    visit_release_shards(shard, &all);
     while (!is_over(ctx)) {
         outbox_notify(shard);
         shard->server->hooks->busy_loop.run_inbox(shard);
         sched_yield();
         YIELD_SPIN();
     }
-    txn_global_take_batons(shard, txn);
-    txn_global_enter_reservations(txn);
-    txn_global_set_cause(txn, cause);
+    txn_global_take_batons(shard);
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        run_leave(&part->owner->run, &part->yield_run);
+        effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
+    }
+}
+
+/* Enters the transaction's run and reservation on each shard, and fills `engines`, which the runs borrow. */
+static void txn_global_enter(struct shard *shard, struct txn_global *txn, struct engine **engines) {
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        engines[part->owner->index] = &part->owner->engine;
+        run_enter(&part->owner->run, &part->run);
+        part->run.keys = RUN_KEYS_ALL;
+        part->run.engines = engines;
+        part->run.stopped_by = shard;
+        effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
+    }
 }
 
 /* Reads the time, and gives it to all shards (I3). */
@@ -262,25 +256,7 @@ static void txn_global_set_clock(struct shard *shard, const struct txn_global *t
         shard_set_clock(txn->parts[i].owner, shard->engine.now_us);
 }
 
-/* Calls the handler. A retry gets the random numbers of its failed attempt. */
-static enum call_result txn_global_replay(struct shard *shard, struct txn_global *txn,
-                                          struct engine *const *engines) {
-    txn_retry_swap_random(shard, &txn->random);
-    struct shard *host = txn->request.command->scope == SCOPE_NODE ? shard->server->shards[0] : shard;
-    host->ticks = shard->ticks;
-    enum call_result result = call_run(
-        host, &(struct call){.request = &txn->request, .reply = &txn->reply, .keys.engines = engines});
-    shard->ticks = host->ticks;
-    txn_retry_swap_random(shard, &txn->random);
-    return result;
-}
-
-static void txn_global_list_engines(const struct txn_global *txn, struct engine **engines_out) {
-    for (unsigned i = 0; i < txn->part_count; i++)
-        engines_out[i] = &txn->parts[i].owner->engine;
-}
-
-/* Runs the handler. Returns false if the request is retried. */
+/* Runs the handler, with the random numbers of any failed attempt. Returns false if the request is retried. */
 static bool txn_global_call(struct shard *shard, struct txn_global *txn) {
     const struct request *r = &txn->request;
     if (txn->holds_clients && !txn_retry_may_start(shard, &txn->request)) /* I7 */
@@ -289,13 +265,14 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn) {
         linked_keys_note_drain(shard->server);
     if (!execute_check_slot(shard, r, &txn->reply))
         return true;
-    struct engine *engines[SHARDS_MAX];
-    txn_global_list_engines(txn, engines);
-    txn_global_set_cause(txn, (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator});
-    uint64_t begun = shard->ticks = cycles_now();
-    enum call_result result = txn_global_replay(shard, txn, engines);
-    must(result == CALL_DONE);
-    txn_global_set_cause(txn, (struct push_cause){0});
+    for (unsigned i = 0; i < txn->part_count; i++)
+        txn->parts[i].run.cause = shard_cause_of(&r->to);
+    txn_retry_swap_random(shard, &txn->random);
+    struct shard *host = r->command->scope == SCOPE_NODE ? shard->server->shards[0] : shard;
+    uint64_t begun = host->ticks = shard->ticks = cycles_now();
+    must(call_run(host, &(struct call){.request = r, .reply = &txn->reply}) == CALL_DONE);
+    shard->ticks = host->ticks;
+    txn_retry_swap_random(shard, &txn->random);
     turn_learn(shard, r, shard->ticks - begun);
     return true;
 }
@@ -305,7 +282,7 @@ static void txn_global_serve_blocked(struct shard *owner) {
     mem_use_heap(owner->engine.heap);
     if (wait_queue_is_due(owner->wait_queue))
         wait_queue_serve(owner);
-    event_order_set_waker(owner, (struct push_cause){}, false);
+    owner->run->waker = (struct push_cause){};
     effect_reservation_leave(owner);
 }
 
@@ -315,33 +292,14 @@ static void txn_global_finish_part(struct shard *owner, struct txn_global_part *
     const struct txn_global *txn = part->txn;
     dcheck(part->claim.is_ready); /* I1 */
     shard_assert_baton(owner);    /* I2 */
-    if (part->reservation.lsn != 0)
-        part->reservation.effects = txn->parts[0].reservation.effects;
-    uint64_t seen = txn->accesses_keys ? commit_read_all_lsn(owner) : 0;
-    uint64_t own = effect_reservation_finish(owner, &part->reservation);
-    commit_track_write_all(owner, own);
-    part->lsn = lsn_later(own, seen);
+    part->lsn = effect_reservation_finish_stopped(owner, &part->reservation, &txn->parts[0].reservation,
+                                                  txn->accesses_keys);
     if (has_reply)
         part->lsn = commit_await(owner, &txn->request, part->lsn);
     if (has_reply && txn->accesses_keys && receipt_has_keys(owner->receipts))
         receipt_hold_reply(owner, &txn->request);
     wait_queue_send_replies(owner, part->lsn);
     keys_release(owner, &part->claim); /* I1 */
-}
-
-static void txn_global_on_resume(struct shard *shard, struct message *message) {
-    mem_free(message);
-    key_locks_run_ready(shard, &shard->locks);
-}
-
-/* Tells a shard to run the requests that have queued behind the shard lock. Until then they keep their locks. */
-static void txn_global_resume(struct shard *shard, struct shard *owner) {
-    if (key_locks_is_empty(&owner->locks))
-        return;
-    mem_use_heap(owner->engine.heap);
-    struct message *message = mem_zalloc_uncounted(sizeof *message);
-    message->run = txn_global_on_resume;
-    shard_send(shard, owner->index, message);
 }
 
 static void txn_global_count_as(struct shard *shard, unsigned stops_id, unsigned ticks_id, uint64_t ticks) {
@@ -365,13 +323,6 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
         txn_global_count_as(shard, COUNTER_global_stops_admin, COUNTER_global_stops_admin_ticks, ticks);
 }
 
-static void txn_global_free(struct txn_global *txn) {
-    buf_deinit(&txn->reply);
-    mem_free(txn->argv);
-    mem_free(txn->parts);
-    mem_free(txn);
-}
-
 static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
     const struct reply_to *to = &txn->request.to;
     struct reply_source sources[SHARDS_MAX];
@@ -385,10 +336,11 @@ static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
 static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     struct server *server = shard->server;
     struct shard_set all = server_all_shards(server);
-    txn_global_take_batons(shard, txn);
+    struct engine *engines[SHARDS_MAX];
+    txn_global_take_batons(shard);
     txn_global_set_clock(shard, txn);
     shard->global_txns->running = txn;
-    txn_global_enter_reservations(txn);
+    txn_global_enter(shard, txn, engines);
     bool is_done = txn_global_call(shard, txn);
     shard->global_txns->running = NULL;
     held_usage_note_all(shard); /* each shard now serves its blocked clients */
@@ -397,11 +349,11 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     if (!is_done)
         txn_retry(shard, &txn->request);
     txn_global_set_clock(shard, txn); /* for the clients that it has unblocked */
-    const struct reply_to *to = &txn->request.to;
-    for (unsigned i = 0; is_done && i < txn->part_count; i++)
-        event_order_set_waker(txn->parts[i].owner,
-                              (struct push_cause){to->conn->id, to->position, to->coordinator},
-                              txn->request.flags & REQUEST_IS_PIPELINED);
+    for (unsigned i = 0; is_done && i < txn->part_count; i++) {
+        txn->parts[i].run.cause = (struct push_cause){};
+        txn->parts[i].run.waker = shard_cause_of(&txn->request.to);
+        txn->parts[i].run.is_waker_pipelined = txn->request.flags & REQUEST_IS_PIPELINED;
+    }
     if (is_done && request_may_write(&txn->request)) /* I4 */
         wait_queue_serve_together(server, &all, NULL, 0);
     for (unsigned i = 0; i < txn->part_count; i++)
@@ -411,15 +363,20 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     for (unsigned i = 0; i < txn->part_count; i++) {
         if (txn->holds_clients)
             client_pause_release(txn->parts[i].owner);
-        txn_global_resume(shard, txn->parts[i].owner);
+        key_locks_resume(shard, txn->parts[i].owner);
     }
+    for (unsigned i = 0; i < txn->part_count; i++)
+        run_leave(&txn->parts[i].owner->run, &txn->parts[i].run);
     server->actor = NULL;
-    txn_global_release_batons(shard, txn);
+    visit_release_shards(shard, &all);
     scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
     if (is_done)
         txn_global_reply(shard, txn);
-    txn_global_free(txn);
+    buf_deinit(&txn->reply);
+    mem_free(txn->argv);
+    mem_free(txn->parts);
+    mem_free(txn);
 }
 
 void txn_global_run_due(struct shard *shard) {

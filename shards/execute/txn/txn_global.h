@@ -8,7 +8,7 @@
  *      newer commands wait.
  *   3. It takes the shards' batons (baton.h). A shard that is awake releases its baton at a *safepoint*, between two
  *      iterations of its event loop.
- *   4. It runs the handler with exec.engines set, so each key is looked up on its owner.
+ *   4. It runs the handler with RUN_KEYS_ALL (run.h), so each key is looked up on its owner.
  *   5. It appends each shard's effects to that shard's AOF, and releases the shard locks and batons. Each shard runs
  *      the commands that have waited on its own thread.
  *
@@ -27,8 +27,6 @@
 #include "core/base/link.h"
 #include "shards/runtime/request.h"
 
-struct scatter_gather;
-struct server;
 struct shard;
 struct shard_random;
 

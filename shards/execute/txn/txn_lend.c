@@ -32,7 +32,6 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/txn_serve.h"
 #include "shards/execute/txn/watch.h"
-#include "shards/pubsub/event_order.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/pubsub/tracking.h"
@@ -41,7 +40,6 @@
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/reply.h"
-#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
@@ -229,7 +227,7 @@ ATTR_HOT_INLINE void txn_send(struct shard *shard, struct txn_lend *txn, const s
                               void (*on_part)(struct shard *shard, struct callback *arrival)) {
     txn->id = shard_next_txn_id(shard);
     dcheck(r->to.coordinator == shard->index);
-    txn->cause = (struct push_cause){r->to.conn->id, r->to.position, shard->index};
+    txn->cause = shard_cause_of(&r->to);
     txn->request = *r;
     shard->engine.counters[COUNTER_txns]++;
     for (unsigned part = 0; part < txn->set.owner_count; part++) {
@@ -249,7 +247,7 @@ ATTR_HOT_INLINE void txn_ask_owners(struct shard *shard, struct txn_lend *txn, c
     /* Without keys it would take the shard lock, and then wait behind itself for that shard's subscribers. */
     dcheck(txn->set.key_count != 0);
     txn_send(shard, txn, r, txn_on_request);
-    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
+    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->run->arg_blobs, &txn->blobs);
     struct publish_txn_runner runner = {shard->index, false, txn_on_subscribers_locked, txn};
     bool locks_subscribers = r->publish != NULL && publish_txn_lock(shard, r->publish, runner);
     atomic_init(&txn->pending, txn->set.owner_count + locks_subscribers);
@@ -351,10 +349,7 @@ void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed,
 /* Commits or rolls back the borrower, and takes over its keys, effects and reply. */
 ATTR_NOINLINE static enum call_result txn_finish_borrower(struct shard *shard, struct txn_lend *txn) {
     struct txn_lend_placed *placed = txn->placed;
-    struct effect_reservation none = {0};
-    effect_reservation_enter_txn(shard, &none, &txn->lends[0].reservation);
     enum call_result result = placed->finish(shard, placed);
-    effect_reservation_leave(shard);
     for (struct lend *lend = txn->lends; lend < txn->lends + txn->set.owner_count && lend->loans != NULL;
          lend++) {
         struct lent_key *key = lend->keys + lend->key_count;
@@ -469,21 +464,17 @@ static enum call_result txn_call(struct shard *shard, struct txn_lend *txn) {
     if ((txn->request.flags & REQUEST_MAY_BLOCK) &&
         blocking_refuses_closed(shard, &txn->request, &txn->reply))
         return CALL_DONE;
-    struct call call = {.request = &txn->request, .reply = &txn->reply, .keys.lent = &txn->set};
-    struct effect_reservation none = {0}; /* the effects for the AOF go to the lent set */
-    effect_reservation_enter_txn(shard, &none, &txn->lends[0].reservation);
-    const struct blob_list *outer_blobs = shard->host.arg_blobs;
-    shard->host.arg_blobs = &txn->blobs;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.keys = RUN_KEYS_LENT;
+    run.lent = &txn->set;
+    run.arg_blobs = &txn->blobs;
     uint64_t begun = shard->ticks = cycles_now();
-    bool is_retry = UNLIKELY(txn->request.retry_count != 0);
-    if (is_retry)
-        txn_retry_swap_random(shard, &txn->random);
-    enum call_result result = call_run(shard, &call);
-    if (is_retry)
-        txn_retry_swap_random(shard, &txn->random);
+    txn_retry_swap_random(shard, &txn->random);
+    enum call_result result = call_run(shard, &(struct call){.request = &txn->request, .reply = &txn->reply});
+    txn_retry_swap_random(shard, &txn->random);
     turn_learn(shard, &txn->request, shard->ticks - begun);
-    shard->host.arg_blobs = outer_blobs;
-    effect_reservation_leave(shard);
+    run_leave(&shard->run, &run);
     return result;
 }
 
@@ -515,8 +506,11 @@ static void txn_run(struct shard *shard, struct message *message) {
     for (unsigned i = 0; txn->request.multi != NULL && i < txn->set.owner_count; i++)
         txn->request.multi->has_changed |= txn->lends[i].has_changed;
     txn_set_clock(shard, txn);
+    struct effect_reservation none = {0}; /* the effects for the AOF go to the lent set */
+    effect_reservation_enter_txn(shard, &none, &txn->lends[0].reservation);
     enum call_result result =
         UNLIKELY(txn->placed != NULL) ? txn_finish_borrower(shard, txn) : txn_call(shard, txn);
+    effect_reservation_leave(shard);
     struct blocked_client *newly_blocked =
         result == CALL_BLOCKED ? wait_queue_take_newly_blocked(shard->wait_queue) : NULL;
     if (newly_blocked)
@@ -564,15 +558,17 @@ static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
     }
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.waker = lend->wants_done ? lend->txn->cause : (struct push_cause){};
+    run.is_waker_pipelined = lend->txn->request.flags & REQUEST_IS_PIPELINED;
     effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_AFTER);
-    if (lend->wants_done)
-        event_order_set_waker(shard, lend->txn->cause, lend->txn->request.flags & REQUEST_IS_PIPELINED);
     if (lend->reservation.aof != NULL)
         wait_queue_serve_after(shard, &lend->txn->request);
     else
         wait_queue_serve_standalone(shard, &lend->txn->request);
-    event_order_set_waker(shard, (struct push_cause){}, false);
     effect_reservation_leave(shard);
+    run_leave(&shard->run, &run);
 }
 
 static void txn_signal_change(const struct engine *engine, const struct lent_key *key) {
@@ -581,12 +577,13 @@ static void txn_signal_change(const struct engine *engine, const struct lent_key
 }
 
 /* Repeats on the owner the reads and changes that the handler has made to a lent key, in their order, for WATCH, client
- * tracking and other observers. shard->cause must be that of the transaction. */
+ * tracking and other observers. The run's cause must be that of the transaction. */
 static void txn_repeat_uses(struct shard *shard, const struct lent_key *key) {
     if (key->uses.is_changed_first)
         txn_signal_change(&shard->engine, key);
     for (unsigned i = 0; i < (unsigned)key->uses.cycles + key->uses.is_read_last; i++) {
-        tracking_note_key(shard, tracking_table_reader(shard->cause.conn_id, shard->cause.coordinator),
+        tracking_note_key(shard,
+                          tracking_table_reader(shard->run->cause.conn_id, shard->run->cause.coordinator),
                           key->key, key->hash);
         if (i < key->uses.cycles)
             txn_signal_change(&shard->engine, key);
@@ -610,8 +607,9 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     struct engine *engine = &shard->engine;
     dcheck(lend->owner == shard->index); /* I3 */
     txn_prefetch_for_owner(lend);
-    struct push_cause outer = shard->cause;
-    shard->cause = lend->txn->cause;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.cause = lend->txn->cause;
     for (unsigned i = 0; i < lend->key_count; i++) {
         struct lent_key *key = &lend->keys[i];
         lend_key_return(shard, &lend->txn->request, key, lend->is_write); /* I3 */
@@ -619,7 +617,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     }
     shard->eviction->lent_bytes -= lend->bytes;
     memory_limits_publish_change(shard);
-    shard->cause = outer;
+    run_leave(&shard->run, &run);
     engine->stats.dirty += lend->effects->dirty;
     struct eviction *grown = lend->is_write ? memory_limits_of(shard, lend->txn->request.db) : NULL;
     effect_reservation_append(&lend->reservation, buf_bytes(&lend->effects->text));

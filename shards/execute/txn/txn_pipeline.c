@@ -99,7 +99,7 @@ static void txn_pipeline_update_clock(struct exec *x) {
     shard_update_clock(x->host);
 }
 
-/* Runs the commands and returns their number. `request` is shard->current. */
+/* Runs the commands and returns their number. `request` is that of the run. */
 static unsigned txn_pipeline_run_items(struct exec *x, struct multi_batch *batch, struct request *request) {
     struct shard *shard = x->host;
     uint64_t ticks = 0; /* of running; a borrower's waits advance x->begun_ticks */
@@ -129,17 +129,16 @@ static unsigned txn_pipeline_run_items(struct exec *x, struct multi_batch *batch
 bool txn_pipeline_run(struct exec *x, struct multi_batch *batch) {
     struct shard *shard = x->host;
     must(x->undo != NULL);
-    const struct request *outer = shard->current;
-    const struct blob_list *outer_blobs = shard->host.arg_blobs;
-    struct request request = *outer;
+    struct request request = *shard->run->request;
     request.flags &= (uint16_t)~REQUEST_IS_UNCOUNTED;
-    shard->current = &request;
-    shard->host.arg_blobs = &batch->blobs;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.request = &request;
+    run.arg_blobs = &batch->blobs;
     resp_array(x->out, batch->count);
     batch->run_count = txn_pipeline_run_items(x, batch, &request);
     for (unsigned i = batch->run_count; i < batch->count; i++)
         resp_null(x->out);
-    shard->host.arg_blobs = outer_blobs;
-    shard->current = outer;
+    run_leave(&shard->run, &run);
     return !undo_has_failed(x->undo);
 }

@@ -14,14 +14,13 @@
 #include "shards/execute/blocking/blocking_conn.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/blocking/wait_queue_values.h"
-#include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
-#include "shards/runtime/callback.h"
+#include "shards/runtime/outbox.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
 
@@ -30,6 +29,7 @@ struct serve_part {
     struct message message;
     struct lock_waiter waiter;
     struct effect_reservation reservation;
+    struct run run;
     struct txn_serve *txn;
     struct shard *owner;
     uint64_t receipts_before; /* the owner's receipt_count before the clients are served */
@@ -56,28 +56,11 @@ static void serve_free(struct shard *shard, struct txn_serve *txn) {
     mem_free(txn);
 }
 
-static void serve_on_resume(struct shard *shard, struct message *message) {
-    mem_free(message);
-    key_locks_run_ready(shard, &shard->locks);
-}
-
 static void serve_unlock(struct serve_part *part) {
     struct shard *owner = part->owner;
     key_locks_leave(&owner->locks, &part->waiter);
     if (--owner->wait_queue->txn_count == 0 && wait_queue_has_pending(owner->wait_queue)) /* I1 */
         atomic_store_explicit(&owner->wants_owner, true, memory_order_release);
-}
-
-/* Finishes a part's reservation. Returns the LSN of its shard that the replies depend on. */
-static uint64_t serve_finish_effects(struct serve_part *part) {
-    struct shard *owner = part->owner;
-    mem_use_heap(owner->engine.heap);
-    if (part->reservation.lsn != 0)
-        part->reservation.effects = part->txn->parts[0].reservation.effects;
-    uint64_t seen = commit_read_all_lsn(owner);
-    uint64_t own = effect_reservation_finish(owner, &part->reservation);
-    commit_track_write_all(owner, own);
-    return lsn_later(own, seen);
 }
 
 /* Serves the clients and sends their replies. The caller holds all locks and batons. */
@@ -88,22 +71,26 @@ static void serve_clients(struct shard *shard, struct txn_serve *txn) {
     for (struct serve_part *part = txn->parts; part < end; part++) {
         shard_set_clock(part->owner, shard->engine.now_us);
         part->receipts_before = receipt_count(part->owner->receipts);
-        event_order_set_waker(part->owner, txn->waker, true);
-        part->owner->event_order->stopped = txn->hold != NULL ? &txn->plan.shards : NULL;
+        run_enter(&part->owner->run, &part->run);
+        part->run.waker = txn->waker;
+        part->run.is_waker_pipelined = true;
+        part->run.serving_shards = txn->hold != NULL ? &txn->plan.shards : NULL;
         effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
     }
     wait_queue_serve_together(shard->server, &txn->plan.shards, txn->plan.hashes, txn->plan.count);
     for (struct serve_part *part = txn->parts; part < end; part++) {
         mem_use_heap(part->owner->engine.heap);
         effect_reservation_leave(part->owner);
-        event_order_set_waker(part->owner, (struct push_cause){}, false);
-        part->owner->event_order->stopped = NULL;
+        run_leave(&part->owner->run, &part->run);
         if (receipt_count(part->owner->receipts) != part->receipts_before) /* before txn->hold ends */
             receipt_hold(part->owner, txn->waker);
         shard_send_collected(part->owner); /* before any reply */
     }
-    for (struct serve_part *part = txn->parts; part < end; part++)
-        lsns[part->owner->index] = serve_finish_effects(part);
+    for (struct serve_part *part = txn->parts; part < end; part++) {
+        mem_use_heap(part->owner->engine.heap);
+        lsns[part->owner->index] = effect_reservation_finish_stopped(part->owner, &part->reservation,
+                                                                     &txn->parts[0].reservation, true);
+    }
     for (struct serve_part *part = txn->parts; part < end; part++) {
         mem_use_heap(part->owner->engine.heap);
         wait_queue_send_replies_together(part->owner, &txn->plan.shards, lsns);
@@ -118,18 +105,6 @@ static void serve_on_end(struct shard *shard, struct message *message) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
-/* Unlocks a shard other than the coordinator's, and has it run the requests that have waited. */
-static void serve_resume(struct shard *shard, struct serve_part *part) {
-    mem_use_heap(part->owner->engine.heap);
-    serve_unlock(part);
-    mem_use_heap(shard->engine.heap);
-    if (key_locks_is_empty(&part->owner->locks))
-        return;
-    struct message *message = mem_zalloc_uncounted(sizeof *message);
-    message->run = serve_on_resume;
-    shard_send(shard, part->owner->index, message);
-}
-
 /* A locked shard can still run a script on the keys of other shards. If that never ends, the coordinator must go on
  * reading its sockets, for SCRIPT KILL. The transaction then stays due. */
 static void serve_try_run(struct shard *shard, struct txn_serve *txn) {
@@ -141,7 +116,10 @@ static void serve_try_run(struct shard *shard, struct txn_serve *txn) {
     serve_clients(shard, txn);
     for (struct serve_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
         if (part->owner != shard) {
-            serve_resume(shard, part);
+            mem_use_heap(part->owner->engine.heap);
+            serve_unlock(part);
+            mem_use_heap(shard->engine.heap);
+            key_locks_resume(shard, part->owner);
             continue;
         }
         part->message.run = serve_on_end; /* I3 */
@@ -287,9 +265,7 @@ void txn_serve_begin_here(struct shard *shard, const struct request *cause) {
         (cause->flags & (REQUEST_LEAVES_READY | REQUEST_IS_STREAMED)) || !request_may_write(cause))
         return;
     serve_enter(shard, serve_new(shard, &(struct wake_plan){.shards = queue->pending_owners})->parts);
-    struct message *message = mem_zalloc_uncounted(sizeof *message);
-    message->run = serve_on_resume;
-    shard_send(shard, shard->index, message);
+    key_locks_resume(shard, shard);
 }
 
 /* True if the connection's previous write to a source may not have run yet, and the next one, to another key, could

@@ -44,7 +44,7 @@ void cmd_rm(struct exec *x) {
         return;
     }
     const struct shard *shard = x->host;
-    uint32_t user_id = shard->current->user;
+    uint32_t user_id = shard->run->request->user;
     struct rm_call rm = {.shard = shard,
                          .begun_ticks = cycles_now(),
                          .is_unrestricted = user_id == 0,

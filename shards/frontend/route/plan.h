@@ -1,29 +1,32 @@
-/* plan.h: chooses the cheapest way to run a request that may need several shards.
+/* plan.h: the ways in which a request can run, and the choice of the cheapest.
  *
  * The choice is a pure function of what the request needs, and the same for a multi-key command, a script and EXEC.
- * route_plan.c finds the needs. For example, if `a` and `b` have different owners:
+ * route_plan.c finds the needs. A failed attempt (txn_retry.h) adds what it lacked, and plans again. Any thread.
  *
- *   MULTI; INCR a; INCR a; EXEC       PLAN_ONE_SHARD
- *   MGET a b                          PLAN_FAN_OUT
- *   MULTI; INCR a; INCR b; EXEC       PLAN_ONE_PHASE
- *   RENAME a b                        PLAN_LEND
- *   SORT a BY weight_*                PLAN_BORROW, once an attempt has missed a key
- *   MULTI; INCR a; DBSIZE; EXEC       PLAN_GLOBAL
+ * Each way ends in call_run (call.h), in a run (run.h) that says where the keys are. Local keys may be locked, and the
+ * request then waits (lock_wait.h). Three more things call a handler, and need no plan of their own:
  *
- * A failed attempt (txn_retry.h) adds what it lacked to the needs and plans again. Any thread. */
+ *   - EXEC and scripts, on the keys of their request (nested_call.h);
+ *   - a write that has woken a blocked command (wait_queue.h), perhaps in a serving transaction (txn_serve.h);
+ *   - a busy script, for SCRIPT KILL and the like (busy_commands.h).
+ *
+ * A *stretch*, a part of a pipeline that a wait would divide (route_stretch.h), adds no way either. It is planned like
+ * an EXEC, or else is a *solo*: its commands take their usual ways while the other clients wait (solo.h). */
 #pragma once
 
 #include "core/base/shard_set.h"
 
-/* Where a request runs, in order of increasing cost. */
+/* In order of increasing cost. In the examples, `a` and `b` have different owners. */
 enum plan_method {
-    PLAN_ONE_SHARD, /* on the owner of all its keys */
-    PLAN_FAN_OUT,   /* on each owner, for its keys (fanout.h) */
-    PLAN_ONE_PHASE, /* each command of EXEC on its own shard (txn_one_phase.h) */
-    PLAN_PUBLISHING, /* on the owner of all its keys, with other shards' subscribers locked (txn_publishing.h) */
-    PLAN_LEND,       /* on the coordinator, with lent keys and any subscribers locked (txn_lend.h) */
-    PLAN_BORROW,     /* on the coordinator, which borrows each key when it is needed (txn_borrow.h) */
-    PLAN_GLOBAL,     /* with all shards stopped (txn_global.h) */
+    PLAN_ONE_SHARD, /* INCR a. Local keys, on the owner of them all (execute.h). */
+    PLAN_FAN_OUT,   /* MGET a b. Local keys, on each owner; the coordinator merges the replies (fanout.h). */
+    PLAN_ONE_PHASE, /* An EXEC of INCR a and INCR b. Local keys, each command on its owner (txn_one_phase.h). */
+    /* An EXEC of INCR a and PUBLISH. Local keys, with the subscribers of other shards locked (txn_publishing.h). */
+    PLAN_PUBLISHING,
+    PLAN_LEND, /* RENAME a b. Lent keys, on the coordinator, with any subscribers locked (txn_lend.h). */
+    /* SORT a BY weight_*, once an attempt has missed a key. Borrowed keys, on the coordinator (txn_borrow.h). */
+    PLAN_BORROW,
+    PLAN_GLOBAL, /* An EXEC with DBSIZE. All keys, on the coordinator, with all shards stopped (txn_global.h). */
 };
 
 struct plan_needs {

@@ -18,8 +18,8 @@
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/outbox.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 

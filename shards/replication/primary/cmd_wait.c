@@ -36,7 +36,7 @@ static int64_t count_without_blocking(const struct exec *x, bool needs_fsync) {
 static void block_for_acks(struct exec *x, const struct blocked_client_ack_ops *ack_ops, int64_t timeout_ms,
                            uint64_t epoch) {
     struct shard *shard = x->host;
-    struct blocked_client *w = blocked_client_new_for_acks(shard->current, ack_ops, timeout_ms);
+    struct blocked_client *w = blocked_client_new_for_acks(shard->run->request, ack_ops, timeout_ms);
     w->epoch = epoch;
     repl_wait__begin(shard, w);
     x->is_deferred = x->is_waiting = true;

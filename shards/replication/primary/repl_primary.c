@@ -40,7 +40,6 @@ void repl_primary_init(struct shard *shard) {
     repl_log_init(&local->log);
     local->log.on_closed = repl_round__take_sealed;
     local->log.ctx = shard;
-    local->log.arg_blobs = &shard->host.arg_blobs;
     link_init_head(&local->links);
     link_init_head(&local->senders);
     link_init_head(&local->blocks);

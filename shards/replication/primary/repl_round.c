@@ -234,6 +234,7 @@ static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
     commit_note_effect(shard, effect->is_incidental ? COMMIT_EFFECT_INCIDENTAL : COMMIT_EFFECT_DATA);
     shard->repl_log->record.kind = kind_of(effect);
+    shard->repl_log->arg_blobs = shard->run->arg_blobs;
     repl_rewrite(shard->repl_log, &shard->engine, effect);
     if (UNLIKELY(shard->repl_log->name_conflicts != 0)) {
         repl_history_note_conflicts(shard->server->repl.history, shard->repl_log->name_conflicts);

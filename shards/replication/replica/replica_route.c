@@ -198,17 +198,17 @@ static void add_command(struct pass *pass, struct bytes command, struct route_st
 /* Ends the window with a command that has large values. Its batch shares their blobs, and so can the key. */
 ATTR_NOINLINE static void add_large_command(struct pass *pass, struct buf_span command,
                                             struct route_step step) {
-    struct conn_host *own = &pass->router->conn_host, *host = &pass->shard->host;
-    const struct blob_list *outer_blobs = host->arg_blobs;
+    struct conn_host *own = &pass->router->conn_host;
     struct repl_record_args args = {0};
     must(repl_record_parse_args(command, &args));
     own->window.requests[own->window.count] =
         (struct conn_request){.argc = (int)args.argv.count, .argv = args.argv.items};
     pass->steps[own->window.count++] = step;
-    host->arg_blobs = own->arg_blobs = &args.blobs;
+    struct run run;
+    run_enter(&pass->shard->run, &run);
+    run.arg_blobs = &args.blobs;
     route_window(pass);
-    host->arg_blobs = outer_blobs;
-    own->arg_blobs = NULL;
+    run_leave(&pass->shard->run, &run);
     repl_record_deinit_args(&args);
 }
 

@@ -33,7 +33,7 @@ bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *c
 
 /* The connection may belong to another shard, but it runs no command, and so keeps its name, until it has the reply. */
 bool repl_sentinels_is_caller(const struct shard *shard) {
-    const struct conn *conn = shard->current->to.conn;
+    const struct conn *conn = shard->run->request->to.conn;
     return conn != NULL && conn->labels.name != NULL &&
            strncmp(conn->labels.name, SENTINEL_LINK_PREFIX, strlen(SENTINEL_LINK_PREFIX)) == 0;
 }

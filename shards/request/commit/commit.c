@@ -359,8 +359,8 @@ void commit_note_unkeyed(struct shard *shard, enum commit_effect effect) {
 void commit_note_effect(struct shard *shard, enum commit_effect effect) {
     if (LIKELY(shard->commit->is_running))
         shard->commit->effects |= (uint8_t)effect;
-    else if (shard->reservation != NULL && shard->reservation->noted_in != NULL)
-        shard->reservation->noted_in->effects |= (uint8_t)effect;
+    else if (shard->run->reservation != NULL && shard->run->reservation->noted_in != NULL)
+        shard->run->reservation->noted_in->effects |= (uint8_t)effect;
     else
         commit_note_unkeyed(shard, effect);
 }

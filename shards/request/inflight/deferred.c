@@ -13,7 +13,7 @@ struct deferred *deferred_new(struct shard *shard, const struct request *request
     p->request = *request;
     p->owner = shard->index;
     p->request.argv = p->argv =
-        request_share_args(request->argc, request->argv, shard->host.arg_blobs, &p->blobs);
+        request_share_args(request->argc, request->argv, shard->run->arg_blobs, &p->blobs);
     return p;
 }
 
@@ -91,9 +91,9 @@ static size_t deferred_limit_bytes(const struct resp_client *client) {
 
 struct deferred *deferred_begin(struct exec *x) {
     struct shard *shard = x->host;
-    must(shard->current != NULL && !x->is_deferred);
+    must(shard->run->request != NULL && !x->is_deferred);
     x->is_deferred = true;
-    struct deferred *p = deferred_new(shard, shard->current);
+    struct deferred *p = deferred_new(shard, shard->run->request);
     p->is_call = true;
     p->limit_bytes = x->out->client != NULL ? x->out->client->limit_bytes(x->out->client) : SIZE_MAX;
     p->client.limit_bytes = deferred_limit_bytes;

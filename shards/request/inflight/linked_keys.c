@@ -158,7 +158,7 @@ static uint64_t count_changes(const struct shard *shard) {
 void linked_keys_tick(struct shard *shard) {
     struct marks *marks = find_marks(shard->server, shard->index);
     /* I2: no key may be out of its table. A replica may be loading keys into other tables. */
-    if (marks == NULL || !key_locks_may_pass(&shard->locks, LOCK_PASS_READS) || shard->undo != NULL ||
+    if (marks == NULL || !key_locks_may_pass(&shard->locks, LOCK_PASS_READS) || shard->run->undo != NULL ||
         shard->engine.is_replica)
         return;
     if (marks->changes != count_changes(shard))

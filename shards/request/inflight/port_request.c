@@ -50,7 +50,7 @@ void port_request_note_done(const struct exec *x) {
     if (!entry)
         entry = &history->entries[history->next++ % PORT_REQUEST_HISTORY];
     *entry = (struct port_history_entry){.hash = hash};
-    shard_set_add(&entry->ports, shard->current->to.coordinator);
+    shard_set_add(&entry->ports, shard->run->request->to.coordinator);
 }
 
 bool port_request_take_repeat(const struct exec *x) {
@@ -58,8 +58,8 @@ bool port_request_take_repeat(const struct exec *x) {
     if (!port_request_is_running(shard))
         return false;
     struct port_history_entry *entry = history_find(shard->server->port_history, arguments_hash(x));
-    if (!entry || shard_set_has(&entry->ports, shard->current->to.coordinator))
+    if (!entry || shard_set_has(&entry->ports, shard->run->request->to.coordinator))
         return false;
-    shard_set_add(&entry->ports, shard->current->to.coordinator);
+    shard_set_add(&entry->ports, shard->run->request->to.coordinator);
     return true;
 }

@@ -26,7 +26,7 @@ static inline bool port_request_is(const struct request *r) {
 
 /* True if the shard (NULL during replay) is running a request from a shard port. */
 static inline bool port_request_is_running(const struct shard *shard) {
-    return shard != NULL && shard->current != NULL && port_request_is(shard->current);
+    return shard != NULL && shard->run->request != NULL && port_request_is(shard->run->request);
 }
 
 /* For statistics: true if the reply includes this shard. */

@@ -27,11 +27,6 @@ struct undo_key {
     char name[];
 };
 
-static void undo_attach(struct shard *shard, struct undo *undo) {
-    shard->undo = undo;
-    shard->stats->undo = undo != NULL ? &undo->stats_undo : NULL;
-}
-
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     struct shard *shard = x->host;
     const struct engine *engine = x->engine;
@@ -44,8 +39,8 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
                           .reply_bytes = x->out->buf->len,
                           .monitor_bytes = shard->monitor->lines.len,
                           .had_dropped_lines = shard->monitor->has_dropped};
-    x->undo = undo;
-    undo_attach(shard, undo);
+    x->undo = shard->run->undo = undo;
+    shard->run->stats_undo = &undo->stats_undo;
     memcpy(undo->counters, engine->counters, sizeof undo->counters);
 }
 
@@ -58,7 +53,6 @@ void undo_suspend(struct undo *undo) {
         undo->counters[i] = shard->engine.counters[i] - undo->counters[i];
         shard->engine.counters[i] -= undo->counters[i];
     }
-    undo_attach(shard, NULL);
 }
 
 void undo_resume(struct undo *undo) {
@@ -69,7 +63,6 @@ void undo_resume(struct undo *undo) {
         shard->engine.counters[i] += undo->counters[i];
         undo->counters[i] = others;
     }
-    undo_attach(shard, undo);
 }
 
 static struct bytes undo_name(const struct undo_key *key) {
@@ -231,7 +224,9 @@ void undo_rollback(struct undo *undo) {
 
 void undo_end(struct undo *undo) {
     struct shard *shard = undo->x->host;
-    undo_attach(shard, NULL);
+    dcheck(shard->run->undo == undo);
+    shard->run->undo = NULL;
+    shard->run->stats_undo = NULL;
     stats_end_attempt(shard, &undo->stats_undo, !undo_has_failed(undo));
     buf_deinit(&undo->messages);
     undo_write_log_lines(undo);

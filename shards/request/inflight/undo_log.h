@@ -73,11 +73,11 @@ struct undo {
     bool had_dropped_lines; /* monitor.has_dropped at the start */
 };
 
-/* Starts an undo log before the first write or reply, and sets x->undo and shard->undo. Borrows `x` until undo_end.
+/* Starts an undo log before the first write or reply, and sets x->undo and run.undo. Borrows `x` until undo_end.
  * The attempt runs on this shard's keys, or on lent keys that have no effects yet. */
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject);
 
-/* Let other commands run on the shard in the middle of an attempt on lent keys, and continue that attempt. */
+/* Call around the time in which a borrower's runs are switched out (run_switch), and other commands are counted. */
 void undo_suspend(struct undo *undo);
 void undo_resume(struct undo *undo);
 

@@ -64,7 +64,7 @@ static size_t search_port_keys(const struct exec *x, unsigned slot, struct keysp
     const struct shard *shard = x->host;
     const struct keyspace *ks = engine_find_db(x->engine, x->db);
     struct slot_search search = {.slot = slot, .visitor = visitor};
-    if (ks != NULL && port_request_covers(shard->current, shard->index))
+    if (ks != NULL && port_request_covers(shard->run->request, shard->index))
         keyspace_scan(ks, 0, SIZE_MAX, (struct keyspace_visitor){visit_if_in_slot, &search});
     return search.count;
 }

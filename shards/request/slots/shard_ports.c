@@ -153,7 +153,7 @@ void shard_ports_describe(struct exec *x) {
     for (size_t i = 0; i < COUNT_OF(replies) && port_request_is_running(shard); i++) {
         if (replies[i].id != x->command->id)
             continue;
-        const struct reply_to *to = &shard->current->to;
+        const struct reply_to *to = &shard->run->request->to;
         const struct config *config = x->engine->config;
         replies[i].reply(
             &(struct topology){shard->server, config, announced_host(config, to->conn), to->coordinator},

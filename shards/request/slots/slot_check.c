@@ -207,7 +207,7 @@ static void put_script_error(enum redirect redirect, const struct command *comma
 bool slot_check_script_call(const struct exec *outer, struct slot_check_script *script,
                             const struct request *call, struct buf *error) {
     const struct shard *shard = outer->host;
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     struct check check = check_of(call->command, 0, r->slot_check & REQUEST_SLOT_MODES);
     check_add_keys(&check, call, NULL);
     if (!check.has_key)

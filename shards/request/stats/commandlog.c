@@ -241,8 +241,8 @@ void commandlog_record(struct shard *shard, enum commandlog_kind kind, const str
     entry->kind = kind;
     entry->to = r->to;
     commandlog_copy_args(entry, args != NULL ? *args : commandlog_args_of(config, r));
-    if (shard->stats->undo != NULL)
-        commandlog_push(shard, &commandlog_get_held(&shard->stats->undo->held)->of[kind], entry);
+    if (shard->run->stats_undo != NULL)
+        commandlog_push(shard, &commandlog_get_held(&shard->run->stats_undo->held)->of[kind], entry);
     else
         commandlog_add(shard, entry);
 }

@@ -23,7 +23,7 @@ struct commandlog {
     struct commandlog_list of[COMMANDLOG_KINDS];
 };
 
-/* Entries of commands that may yet be rolled back (stats.undo). Initially all zero. */
+/* Entries of commands that may yet be rolled back (run.stats_undo). Initially all zero. */
 struct commandlog_held {
     struct commandlog *log; /* NULL until there is an entry */
 };

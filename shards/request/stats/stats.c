@@ -10,7 +10,7 @@
  *   I1  A command that runs in parts counts as one call, on part 0. Every part adds its time. The histogram and the
  *       slow log get the total, which only the coordinator knows (stats_record_merged).
  *   I2  A script that is rolled back and retried counts once. During an attempt, each update is also written to
- *       stats.undo, from which stats_withdraw takes it back.
+ *       run.stats_undo, from which stats_withdraw takes it back.
  *   I3  Only the holder of a shard's baton updates its counters, so they need no atomics.
  *
  * A command's execution time leaves out the time in a queue, behind a key lock or blocked on a key. It is the sum of
@@ -55,7 +55,7 @@ void stats_init(struct shard *shard) {
     stats_configure(shard);
 }
 
-/* The error codes keep their positions, which stats.undo refers to. */
+/* The error codes keep their positions, which run.stats_undo refers to. */
 static void stats_clear_deltas(struct stats *stats) {
     for (struct command_delta *delta; (delta = stats->deltas.first) != NULL;) {
         stats->deltas.first = delta->next;
@@ -170,12 +170,12 @@ ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command
 }
 
 /* Appends an entry to the undo list (I2), after adding the command, which may be NULL, and its duration. */
-ATTR_COLD static void stats_undo_append(struct stats *stats, const struct command *command, uint64_t ticks,
-                                        struct stats_undo_entry entry) {
+ATTR_COLD static void stats_undo_append(struct stats_undo *undo, const struct command *command,
+                                        uint64_t ticks, struct stats_undo_entry entry) {
     entry.command = command ? command->id : command_id_end;
     entry.ticks = (uint32_t)MIN_OF(ticks, UINT32_MAX);
-    if (stats->undo->entries.count < STATS_UNDO_ENTRIES_MAX)
-        DYNARRAY_PUSH(&stats->undo->entries, entry);
+    if (undo->entries.count < STATS_UNDO_ENTRIES_MAX)
+        DYNARRAY_PUSH(&undo->entries, entry);
 }
 
 static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
@@ -290,7 +290,7 @@ ATTR_NOINLINE void stats_record_time(struct shard *shard, const struct request *
 }
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
-                                 uint64_t ticks) {
+                                 uint64_t ticks, struct stats_undo *undo) {
     shard_assert_baton(shard); /* I3 */
     bool is_part = UNLIKELY(r->flags & (REQUEST_IS_PART | REQUEST_IS_UNCOUNTED));
     if (is_part && (r->flags & REQUEST_IS_UNCOUNTED))
@@ -308,20 +308,20 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
             error = stats_count_failed(shard, command, reply);
     }
     command->ticks += ticks;
-    if (UNLIKELY(shard->stats->undo != NULL)) {
+    if (UNLIKELY(undo != NULL)) {
         uint32_t failed = error != 0 ? 1 : stats_is_first_part(r) ? (uint32_t)reply->errors : 0;
         bool is_slow =
             ticks >= shard->stats->slow_ticks &&
             commandlog_applies(shard->engine.config, COMMANDLOG_SLOW, r->command, stats_us(shard, ticks));
         stats_undo_append(
-            shard->stats, r->command, ticks,
+            undo, r->command, ticks,
             (struct stats_undo_entry){.error = (uint8_t)error, .is_slow = is_slow, .failed = failed});
     }
 }
 
 ATTR_LINK_INLINE void stats_record_call(struct shard *shard, const struct request *r,
                                         const struct resp_out *reply, struct stats_call call) {
-    stats_count(shard, r, reply, call.ticks);
+    stats_count(shard, r, reply, call.ticks, call.undo);
     if (!call.is_nested)
         stats_add_time(shard, r, call.ticks);
     if (UNLIKELY(call.ticks >= shard->stats->inspect_ticks))
@@ -352,8 +352,8 @@ void stats_record_rejected(struct shard *shard, const struct command *command, s
     unsigned index = stats_record_error(shard, error);
     if (command)
         stats_get_delta(shard->stats, command->id)->rejected++;
-    if (UNLIKELY(shard->stats->undo != NULL))
-        stats_undo_append(shard->stats, command, 0,
+    if (UNLIKELY(shard->run->stats_undo != NULL))
+        stats_undo_append(shard->run->stats_undo, command, 0,
                           (struct stats_undo_entry){.error = (uint8_t)(1 + index), .is_rejected = true});
 }
 
@@ -362,8 +362,8 @@ void stats_record_failure(struct shard *shard, const struct command *command, st
     stats_get_delta(shard->stats, command->id)->calls++;
     stats_get_delta(shard->stats, command->id)->failed++;
     shard->engine.counters[COUNTER_total_commands_processed]++;
-    if (UNLIKELY(shard->stats->undo != NULL))
-        stats_undo_append(shard->stats, command, 0,
+    if (UNLIKELY(shard->run->stats_undo != NULL))
+        stats_undo_append(shard->run->stats_undo, command, 0,
                           (struct stats_undo_entry){.error = (uint8_t)(1 + index), .failed = 1});
 }
 
@@ -373,7 +373,7 @@ void stats_record_deferred(struct shard *shard, const struct request *r, struct 
         (void)stats_record_error(shard, bytes_of(reply->ptr + 1, reply->len - 1));
         out.errors = 1;
     }
-    stats_record_call(shard, r, &out, (struct stats_call){.ticks = ticks});
+    stats_record_call(shard, r, &out, (struct stats_call){shard->run->stats_undo, .ticks = ticks});
 }
 
 void stats_sample_client(struct shard *shard, struct conn *conn) {

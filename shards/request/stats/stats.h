@@ -48,7 +48,6 @@ struct stats {
     uint32_t charged_user;           /* the user who gets what COUNTER_command_ticks gains (user_stats.h) */
     uint64_t slow_ticks;             /* the lower of the slow log and latency monitor thresholds */
     uint64_t inspect_ticks;          /* duration from which a command is slow or tracked; 0 during HOTKEYS */
-    struct stats_undo *undo;         /* if set, receives an entry per command */
     uint64_t net_in_before; /* the *_before fields are the counters of shard->host at the last reset */
     uint64_t net_out_before;
     uint64_t reads_before;
@@ -85,6 +84,7 @@ void stats_deinit(struct shard *shard);
 void stats_configure(struct shard *shard);
 
 struct stats_call {
+    struct stats_undo *undo; /* run.stats_undo */
     uint64_t ticks;
     size_t reply_at; /* the offset of the command's reply in the buffer */
     /* A script has called the command. Its reply is not the client's, and HOTKEYS charges the script's declared keys

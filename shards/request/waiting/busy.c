@@ -27,8 +27,8 @@ bool busy_is_any(const struct server *server) {
 }
 
 ATTR_LINK_INLINE bool busy_interrupts_command(const struct shard *shard) {
-    return key_locks_has_shard_lock(&shard->locks) && shard->stopped_by == NULL && shard->current == NULL &&
-           busy_is_any(shard->server);
+    return key_locks_has_shard_lock(&shard->locks) && !shard_stops_all(shard) &&
+           shard->run->request == NULL && busy_is_any(shard->server);
 }
 
 bool busy_is_any_stuck(const struct server *server) {

@@ -136,14 +136,14 @@ static void send_change(struct shard *shard, const struct placed_hold *hold, int
     shard_send(shard, hold->coordinator, &message->message);
 }
 
-/* A transaction changes the keys of other shards without a running request there. It sets shard->cause instead. */
+/* A transaction changes the keys of other shards without a running request there. It sets shard->run->cause instead. */
 bool writer_hold_is_possible(const struct shard *shard) {
-    const struct request *r = shard->current;
-    return r != NULL ? r->to.conn != NULL : shard->cause.conn_id != 0;
+    const struct request *r = shard->run->request;
+    return r != NULL ? r->to.conn != NULL : shard->run->cause.conn_id != 0;
 }
 
 static struct push_cause writer_of(const struct shard *shard) {
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     bool is_primary = shard->engine.is_replica && (r == NULL || (r->flags & REQUEST_FROM_PRIMARY));
     return is_primary ? (struct push_cause){.conn_id = WRITER_HOLD_PRIMARY} : shard_get_cause(shard);
 }

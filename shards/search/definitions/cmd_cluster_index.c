@@ -95,11 +95,11 @@ static bool all_shards_accept(const struct exec *x, bool is_accepted_here) {
                                         is_accepted_here && !is_cluster_replica(x->host));
 }
 
-/* Calls the handler with `x` and shard->current changed to the client's command and user (I2). */
+/* Calls the handler with `x` and the run changed to the client's command and user (I2). */
 static bool run_as_client(struct exec *x, index_handler *handler, const struct definitions_terms *terms,
                           struct buf *why) {
     struct shard *shard = x->host;
-    const struct request *outer = shard->current;
+    const struct request *outer = shard->run->request;
     const struct acl_user *user = acl_users_find(shard->host.users, x->argv[USER_AT]);
     struct request inner = *outer;
     inner.argc -= COMMAND_AT;
@@ -113,18 +113,20 @@ static bool run_as_client(struct exec *x, index_handler *handler, const struct d
     if (inner.user == CONN_USER_NONE && !(x->command->flags & CMD_WRITE))
         return search_fail(why, "NOPERM The user '%.*s' must exist and be enabled on every primary",
                            SEARCH_SHOWN(x->argv[USER_AT]));
-    shard->current = &inner;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.request = &inner;
     x->command = inner.command, x->argc = inner.argc, x->argv = inner.argv;
     bool is_done = handler(x, terms, why);
     x->command = outer->command, x->argc = outer->argc, x->argv = outer->argv;
-    shard->current = outer;
+    run_leave(&shard->run, &run);
     return is_done;
 }
 
 static bool dispatch(struct exec *x, index_handler *handler, struct buf *why) {
     const struct shard *shard = x->host;
     struct definitions_terms terms = {0};
-    if (shard == NULL || shard->slots == NULL || acl_enforce_user_id(shard->current) != 0) /* I1 */
+    if (shard == NULL || shard->slots == NULL || acl_enforce_user_id(shard->run->request) != 0) /* I1 */
         return search_fail(why, "ERR '%s' is only for the internal connections of a cluster",
                            x->command->fullname);
     if (x->argc > TERMS_AT + 1 && (x->is_from_primary || !definitions_read_terms(x->argv[TERMS_AT], &terms)))
@@ -254,7 +256,7 @@ static bool serve_purge(struct exec *x, const struct definitions_terms *terms, s
     const struct shard *shard = x->host;
     const struct exec_write_step *write_step = x->engine->ops.search->find_write_step(x->host);
     bool has_begun = write_step != NULL && write_step->subject != 0;
-    bool is_awaited = !atomic_load(&shard->current->to.conn->is_abandoned); /* I5 */
+    bool is_awaited = !atomic_load(&shard->run->request->to.conn->is_abandoned); /* I5 */
     struct search_define how = {.step = SEARCH_DEFINE_PURGE,
                                 .is_expiry = (terms->flags & DEFINITIONS_IS_EXPIRY) != 0};
     if (!all_shards_accept(x, is_awaited && !is_moving_keys(shard) && (has_begun || meets_terms(x, terms))))

@@ -108,7 +108,7 @@ void cmd_search_subquery(struct exec *x) {
 /* Fills in what search_cursor_take looks for. Returns false after replying with an error. */
 static bool parse_cursor(struct exec *x, struct search_cursor *cursor_out) {
     struct shard *shard = x->host;
-    *cursor_out = (struct search_cursor){.user = acl_enforce_version(shard, shard->current)};
+    *cursor_out = (struct search_cursor){.user = acl_enforce_version(shard, shard->run->request)};
     int64_t id;
     if (!num_parse_int(x->argv[3], &id)) {
         resp_error(x->out, BYTES_LIT("Bad cursor ID"));

@@ -103,7 +103,7 @@ static bool may_be_lent(void *ctx, uint64_t hash) {
 }
 
 static bool may_roll_back(void *ctx) {
-    return ((const struct shard *)ctx)->undo != NULL;
+    return ((const struct shard *)ctx)->run->undo != NULL;
 }
 
 static bool may_scan(void *ctx, bool is_loaded) {
@@ -166,7 +166,7 @@ static bool may_use_prefix(void *ctx, const struct exec *x, struct bytes prefix,
 static struct bytes user_name(void *ctx) {
     const struct shard *shard = ctx;
     const struct acl_user *user =
-        acl_users_find_id(deciding_users(shard), acl_enforce_user_id(shard->current));
+        acl_users_find_id(deciding_users(shard), acl_enforce_user_id(shard->run->request));
     return user != NULL ? acl_user_name(user) : BYTES_NONE;
 }
 
@@ -175,7 +175,7 @@ static struct bytes user_name(void *ctx) {
 static bool agree(void *ctx, enum search_question question, bool proposal) {
     static_assert((int)SEARCH_QUESTION_COUNT <= (int)FANOUT_QUESTIONS_MAX, "each has a verdict");
     const struct shard *shard = ctx;
-    struct fanout *fanout = shard->current->to.fanout;
+    struct fanout *fanout = shard->run->request->to.fanout;
     if (!shard_stops_all(shard))
         return fanout != NULL ? fanout_agree(fanout, question, proposal) : proposal;
     bool *verdict = &shard->server->shards[0]->indexing->verdicts[question];
@@ -199,7 +199,7 @@ static enum search_sharing sharing(void *shard) {
 }
 
 static const struct exec_write_step *find_write_step(void *ctx) {
-    const struct request *r = ((const struct shard *)ctx)->current; /* NULL while the AOF is loaded */
+    const struct request *r = ((const struct shard *)ctx)->run->request; /* NULL while the AOF is loaded */
     const struct fanout *fanout = r != NULL ? r->to.fanout : NULL;
     return fanout != NULL && fanout->repeat != NULL ? &fanout->write_step : NULL;
 }
@@ -268,7 +268,7 @@ static bool run_scans(struct shard *shard, [[maybe_unused]] struct task *task, s
 /* Classifies the running command, so that the catalog can decide whether to slow its client down. A transaction changes
  * the keys of other shards without a request on them. There it counts as a write, whatever it runs. */
 static enum search_cause find_cause(const struct shard *shard) {
-    const struct command *command = shard->current != NULL ? shard->current->command : NULL;
+    const struct command *command = shard->run->request != NULL ? shard->run->request->command : NULL;
     if (!writer_hold_is_possible(shard))
         return SEARCH_CAUSE_OTHER;
     if (command == NULL || (command->flags & CMD_DENYOOM))
@@ -284,7 +284,7 @@ void search_indexing_note_changed(struct shard *shard, int db, struct bytes key,
 
 void search_indexing__run(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
-    dcheck(shard->undo == NULL);
+    dcheck(shard->run->undo == NULL);
     if (gate_is_loading(shard->server)) /* the keys may be on their way to other engines */
         return;
     /* A global transaction ends on its coordinator's heap. */

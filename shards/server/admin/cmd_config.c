@@ -239,7 +239,7 @@ static bool config_is_denied_while_loading(const struct exec *x) {
 void cmd_config_set_directives(struct exec *x, const struct bytes *words, int word_count) {
     struct shard *shard = x->host;
     struct config_outcome outcome = {0};
-    config_change_master(shard, shard->current->to.conn, words, word_count, &outcome);
+    config_change_master(shard, shard->run->request->to.conn, words, word_count, &outcome);
     if (outcome.error.len)
         resp_error(x->out, buf_bytes(&outcome.error));
     else if (outcome.change)

@@ -43,7 +43,7 @@ void cmd_info(struct exec *x) {
     struct info_query query = {.sections = info_sections_wanted(x->argc, x->argv),
                                .db_policy = info_policy_of_db(shard->engine.config, x->db),
                                .may_reuse_process = x->argc == 1};
-    if (port_request_is(shard->current))
-        query.port = shard->server->shards[shard->current->to.coordinator];
+    if (port_request_is(shard->run->request))
+        query.port = shard->server->shards[shard->run->request->to.coordinator];
     info_request_run(x, query, info_reply);
 }

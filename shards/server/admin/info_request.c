@@ -256,7 +256,7 @@ void info_request_run(struct exec *x, struct info_query query, info_reply_fn *re
     }
     if (x->is_nested || (shard_set_is_empty(&r.missing) && !request_needs_round(server, query) &&
                          request_bytes_to_survey(shard, query) == 0)) {
-        request_put_reply(shard, &r, shard->current, x->out);
+        request_put_reply(shard, &r, shard->run->request, x->out);
         return;
     }
     r.deferred = deferred_begin(x);

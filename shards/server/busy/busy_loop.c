@@ -47,7 +47,6 @@ struct saved_state {
     int (*on_commands)(struct conn *conn, const struct conn_request *requests, int count);
     struct buf scratch;
     uint64_t ticks;
-    struct stats_undo *undo;
 };
 
 enum { SERVE_SLEEP_NS = 100 * NS_PER_MS, SERVE_MARKER_NS = 100 * NS_PER_MS };
@@ -207,13 +206,16 @@ static void hold_output(struct shard *shard) {
 static void run_iteration(struct shard *shard) {
     shard_assert_own_thread(shard);
     struct conn_host *host = &shard->host;
-    struct saved_state outer = {host->window,   host->on_prefetch, host->on_commands,
-                                shard->scratch, shard->ticks,      shard->stats->undo};
+    struct saved_state outer = {host->window, host->on_prefetch, host->on_commands, shard->scratch,
+                                shard->ticks};
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.keys = RUN_KEYS_LOCAL; /* the commands served here are no part of the busy request */
+    run.stats_undo = NULL;
     if (!shard->busy_loop->is_on)
         hold_output(shard);
     host->on_prefetch = lookup_commands;
     host->on_commands = serve_commands;
-    shard->stats->undo = NULL;
     buf_init(&shard->scratch);
     outbox_push(shard);
     shard->iteration++; /* earlier batches have been pushed */
@@ -242,7 +244,7 @@ static void run_iteration(struct shard *shard) {
     host->on_commands = outer.on_commands;
     shard->scratch = outer.scratch;
     shard->ticks = outer.ticks;
-    shard->stats->undo = outer.undo;
+    run_leave(&shard->run, &run);
 }
 
 /* ---- handoff during a visit ---- */

@@ -4,6 +4,7 @@
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
 #include "net/conn_read.h"
+#include "net/large_args.h"
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/migration/migration.h"
 #include "shards/execute/acl/acl_enforce.h"
@@ -187,12 +188,23 @@ static void server_assert_own_thread(const struct conn_host *host) {
     shard_assert_own_thread(host->ctx);
 }
 
+static int server_on_large_commands(struct conn *conn, const struct conn_request *requests, int count) {
+    struct shard *shard = conn->host->ctx;
+    struct run run;
+    run_enter(&shard->run, &run);
+    run.arg_blobs = &conn->input.large_args->blobs;
+    int accepted = shard->host.on_commands(conn, requests, count);
+    run_leave(&shard->run, &run);
+    return accepted;
+}
+
 void server_set_up_shard(struct shard *shard) {
     shard->host.ctx = shard;
     shard->host.index = shard->index;
     shard->host.on_lookahead = prefetch_lookahead;
     shard->host.on_prefetch = prefetch_window;
     shard->host.on_commands = route_commands;
+    shard->host.on_large_commands = server_on_large_commands;
     shard->host.on_more_input = turn_admit_window;
     shard->host.on_deferred = conn_resume_soon;
     shard->host.on_held = intake_debt_note_held;

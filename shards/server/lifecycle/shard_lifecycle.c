@@ -41,7 +41,7 @@ static void shard_on_db_replaced(void *ctx, int db) {
     watch_note_replaced(ctx, db);
     linked_keys_note_replaced(ctx, db);
     migration_note_flush(ctx);
-    const struct request *r = ((const struct shard *)ctx)->current;
+    const struct request *r = ((const struct shard *)ctx)->run->request;
     bool is_swap = r != NULL && r->command->id == COMMAND_SWAPDB;
     tracking_note_flush(ctx, !is_swap && shard_is_shard_only(ctx));
     if (!is_swap)
@@ -69,7 +69,7 @@ static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
 static bool shard_may_call(void *ctx, int db, int argc, const struct bytes *argv) {
     const struct shard *shard = ctx;
     struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_find(argc, argv), argc, argv, db};
-    return acl_enforce_is_allowed(shard, shard->current->user, &request);
+    return acl_enforce_is_allowed(shard, shard->run->request->user, &request);
 }
 
 static uint64_t shard_room_bytes(void *ctx, int db, uint64_t overdraft_bytes, uint64_t allocated_bytes) {
@@ -89,7 +89,7 @@ static bool shard_claim_bytes(void *ctx, int db, uint64_t bytes, uint64_t alloca
 
 static bool shard_is_other_shard(void *ctx) {
     const struct shard *shard = ctx;
-    return !port_request_covers(shard->current, shard->index);
+    return !port_request_covers(shard->run->request, shard->index);
 }
 
 static void shard_on_corrupt_payload(void *ctx, const char *what) {
@@ -102,6 +102,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     struct shard *shard = features_alloc_shard();
     shard->index = index;
     shard->server = server;
+    shard->run = &shard->base_run;
     shard->inbox = inbox_new(server->shard_count);
     sequencer_init(&shard->sequencer, shard->inbox, &server->stamp_clock);
     baton_init(&shard->baton);

@@ -80,7 +80,7 @@ static void crash_print_registers(int fd, const ucontext_t *context) {
 /* Prints the shard's current command. The request is on the stack of the crashed thread or, for a visited shard, of
  * a thread that is still running. Reading it may fault, so this comes last. */
 static void crash_print_command(int fd, const struct shard *shard) {
-    const struct request *r = shard->current;
+    const struct request *r = shard->run->request;
     if (!r || !r->command)
         return;
     crash_print(fd, "it was running '%s' in database %d with %d arguments of these lengths:",

@@ -122,15 +122,16 @@ static void ops_compress_key(struct cold_compressor *cold, struct engine *engine
                              const struct evict_victim *key) {
     struct compressor *c = compressor_of(cold);
     struct shard *shard = c->shard;
-    if (shard_runner(shard)->undo != NULL || (key_locks_has_queue(&shard->locks, key->hash) &&
-                                              !key_locks_is_held_by(&shard->locks, key->hash, shard->holder)))
+    if (shard_runner(shard)->run->undo != NULL ||
+        (key_locks_has_queue(&shard->locks, key->hash) &&
+         !key_locks_is_held_by(&shard->locks, key->hash, shard->run->holder)))
         return;
     (void)compressor_compress(c, engine, key);
 }
 
 static struct entry *ops_compress_lent(struct cold_compressor *cold, int db, struct entry *e) {
     struct compressor *c = compressor_of(cold);
-    if (c->shard->undo != NULL || !cold->keyspace.is_enabled || !compressor_suits(c, e, entry_bytes(e)))
+    if (c->shard->run->undo != NULL || !cold->keyspace.is_enabled || !compressor_suits(c, e, entry_bytes(e)))
         return NULL;
     struct entry *stub = compressor_make_stub(c, db, e);
     if (stub != NULL)
@@ -296,7 +297,7 @@ static void limit_growth(struct compressor *c) {
 
 void compression__run(struct shard *shard) {
     struct compressor *c = shard->compressor;
-    if (shard->current != NULL || busy_interrupts_command(shard))
+    if (shard->run->request != NULL || busy_interrupts_command(shard))
         return;
     c->cold.largest_bytes =
         atomic_load_explicit(&shard->server->dictionaries->largest_bytes, memory_order_relaxed);

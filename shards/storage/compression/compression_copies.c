@@ -75,7 +75,7 @@ static uint64_t copy_hash(const struct compressor *c, const struct entry *stub) 
     struct bytes key = entry_key(stub);
     return keyhash_hash(bytes_of(key.ptr, key.len + entry_compressed_value(stub).len),
                         c->shard->engine.hash_seed ^ (uintptr_t)stub ^
-                            (uint64_t)(uintptr_t)c->shard->current << 16);
+                            (uint64_t)(uintptr_t)c->shard->run->request << 16);
 }
 
 static struct copy *copy_find(const struct compressor *c, uint64_t hash) {
@@ -101,7 +101,7 @@ static void copy_free(struct compressor *c, struct copy *copy) {
 void compression_copies_trim(struct cold_compressor *cold) {
     struct compressor *c = runner_of(cold);
     LINK_FOR_EACH_SAFE (struct copy, copy, &c->copies.list, link)
-        if (copy->user == c->shard->current)
+        if (copy->user == c->shard->run->request)
             copy_free(c, copy);
     c->cold.must_compress = c->compresses_all;
     c->cold.is_due = c->compresses_all || !link_is_empty(&c->copies.list);
@@ -122,7 +122,7 @@ void compression_copies_settle(struct compressor *c) {
 
 /* Adds to what the running command has expanded, on all its shards. Returns false if that was too much already. */
 static bool admit_to_command(const struct compressor *c, size_t bytes) {
-    struct claim_group *parts = fanout_split_claims(c->shard->current);
+    struct claim_group *parts = fanout_split_claims(c->shard->run->request);
     size_t before = parts != NULL
                         ? atomic_fetch_add_explicit(&parts->fetched_bytes, bytes, memory_order_relaxed)
                         : c->copies.bytes;
@@ -148,7 +148,7 @@ const struct reply_err *compression_copies_read(struct cold_compressor *cold, co
                    hash_names_store_pool(compressor_of(cold)->shard->engine.hash_names, HASH_NAMES_NO_DB));
         copy = mem_alloc_uncounted(sizeof *copy);
         *copy = (struct copy){
-            .node.hash = hash, .user = c->shard->current, .value = value, .bytes = entry_bytes(value)};
+            .node.hash = hash, .user = c->shard->run->request, .value = value, .bytes = entry_bytes(value)};
         mem_exemption_add(&copy->exemption, counted); /* I2 */
         hashtable_add(&c->copies.table, &copy->node);
         c->copies.bytes += copy->bytes;

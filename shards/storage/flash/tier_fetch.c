@@ -415,7 +415,7 @@ static struct tier *tier_of(struct cold_tier *cold) {
 
 /* The command that is running on the shard's keys, or NULL. */
 static const struct request *fetch_running(const struct tier *tier) {
-    return shard_runner(tier->shard)->current;
+    return shard_runner(tier->shard)->run->request;
 }
 
 /* Adds to what the running command has decoded, on all its shards. Returns the sum before that. */
@@ -471,7 +471,7 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
     *copy_out = NULL;
     /* A transaction or script has been judged as a whole (tier_fetch_refuses_writes). */
     if ((options & COLD_IS_FOR_WRITE) && tier_spill__is_overrun(tier) &&
-        shard_runner(tier->shard)->nested_memory == NULL)
+        shard_runner(tier->shard)->run->nested_memory == NULL)
         return REPLY_ERR_OOM;
     struct fetched_value *value = value_get(tier, entry_location(stub));
     if (value->copy == NULL) {
@@ -509,7 +509,7 @@ static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, 
     if (value->fetch != NULL) {
         value_pass_exemption(value, &value->fetch->exemption, is_write && fetch_has_commands(r));
     } else if (is_write) {
-        bool is_nested = shard_runner(tier->shard)->nested_memory != NULL;
+        bool is_nested = shard_runner(tier->shard)->run->nested_memory != NULL;
         value_pass_exemption(value, &tier->spill.promoted, is_nested);
         if (is_nested && ks != NULL)
             tier_spill__note_unplanned(tier, ks, copy);

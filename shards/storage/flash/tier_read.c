@@ -183,8 +183,8 @@ static bool read_prepare(struct tier_read *read) {
 
 /* True in a global or a serving transaction. Only these write under a shard lock that no waiting request holds. */
 static bool read_is_in_stop(const struct shard *shard) {
-    bool is_serving =
-        key_locks_has_shard_lock(&shard->locks) && shard->holder == NULL && shard->reservation != NULL;
+    bool is_serving = key_locks_has_shard_lock(&shard->locks) && shard->run->holder == NULL &&
+                      shard->run->reservation != NULL;
     return is_serving || shard_stops_all(shard);
 }
 

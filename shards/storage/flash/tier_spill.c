@@ -467,7 +467,7 @@ static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
     struct evict_victim victim = spill_find_noted(&shard->engine, key);
     if (victim.entry == NULL || spill_verdict(tier) > SPILL_WAIT || tier_write__is_over_limit(tier) ||
         (key_locks_has_queue(&shard->locks, key.hash) &&
-         !key_locks_is_held_by(&shard->locks, key.hash, shard->holder)))
+         !key_locks_is_held_by(&shard->locks, key.hash, shard->run->holder)))
         return;
     (void)spill_value(tier, &shard->engine, &victim);
     while (engine_has_garbage(&shard->engine))
@@ -481,8 +481,8 @@ void tier_spill__within_request(struct tier *tier) {
     uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     uint64_t bytes = tier->spill.unplanned_bytes * shard->server->shard_count;
     size_t count = tier->spill.unplanned.count;
-    if (limit == 0 || runner->undo != NULL || count < 2 * SPILL_UNPLANNED_KEPT || tier__is_loading(tier) ||
-        bytes < MAX_OF(limit / MEMORY_OVERRUN_DIVISOR, MEMORY_OVERRUN_BYTES_MIN))
+    if (limit == 0 || runner->run->undo != NULL || count < 2 * SPILL_UNPLANNED_KEPT ||
+        tier__is_loading(tier) || bytes < MAX_OF(limit / MEMORY_OVERRUN_DIVISOR, MEMORY_OVERRUN_BYTES_MIN))
         return;
     if (shard_stops_all(shard)) {
         mem_use_heap(shard->engine.heap);
@@ -523,7 +523,7 @@ static bool spill_changed_key(struct tier *tier, struct tier_changed_key key) {
 ATTR_NOINLINE void tier_spill__changed(struct tier *tier) {
     enum { RETRIES_MAX = 16 }; /* of locked keys, so that a long queue on one key takes no quadratic time */
     struct tier_changed_key *keys = tier->spill.changed.items;
-    if (tier->shard->current != NULL || tier->engines.count > 1)
+    if (tier->shard->run->request != NULL || tier->engines.count > 1)
         return;
     for (size_t i = tier->spill.changed.count;
          i-- > 0 && tier->spill.changed.count - i <= RETRIES_MAX && spill_verdict(tier) == SPILL_WRITE;)

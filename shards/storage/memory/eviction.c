@@ -482,7 +482,8 @@ bool eviction_has_headroom(struct eviction *eviction, uint64_t bytes) {
 }
 
 bool eviction_must_keep_values(const struct eviction *eviction) {
-    return ranking_store(eviction) != NULL && (eviction->shard->current != NULL || eviction->is_unblocking);
+    return ranking_store(eviction) != NULL &&
+           (eviction->shard->run->request != NULL || eviction->is_unblocking);
 }
 
 /* True if the other shards could not make enough room even by evicting everything. */
@@ -511,9 +512,7 @@ static void eviction_limit_growth(struct eviction *eviction) {
 }
 
 void eviction_enforce(struct eviction *eviction) {
-    if (eviction_fits(eviction, 0) || !eviction_is_allowed(eviction))
-        return;
-    if (eviction->shard->undo != NULL) /* a script may be rolled back, which would discard the DEL effects */
+    if (eviction_fits(eviction, 0) || !eviction_is_allowed(eviction) || eviction->shard->run->undo != NULL)
         return;
     if (memory_reclaim_start(eviction))
         return;

@@ -201,7 +201,8 @@ bool eviction_is_allowed(const struct eviction *eviction);
 /* True when `bytes` more fit, or eviction is possible and keeps up. Evicts nothing. */
 bool eviction_has_headroom(struct eviction *eviction, uint64_t bytes);
 
-/* Starts eviction if memory is over the limit. Other shards do their part later. */
+/* Starts eviction if memory is over the limit. Other shards do their part later. Does nothing during an
+ * attempt (run.undo), whose rollback would discard the deletions' effects. */
 void eviction_enforce(struct eviction *eviction);
 
 /* Starts eviction if memory is over the limit. Returns true if a command that needs memory may run, which is the case

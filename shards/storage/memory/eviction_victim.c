@@ -45,7 +45,7 @@ enum {
 static bool victim_is_locked(const void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
     bool is_reserved = shard_aof_reservation(shard) != NULL;
-    if (shard->holder != NULL && shard->holder->is_shard_lock)
+    if (shard->run->holder != NULL && shard->run->holder->is_shard_lock)
         return !is_reserved && shard->aof != NULL;
     return is_reserved || key_locks_is_locked(&shard->locks, hash);
 }
@@ -278,7 +278,7 @@ static void victim_remove_at_end(struct eviction *eviction, const struct evict_v
     /* Later requests may have written the key already, unless they wait behind a shard lock (key_locks.h). The DEL must
      * follow their writes, so it goes to the end of the replication log. */
     struct effect_target outer = effect_log_target(shard);
-    if (shard->holder == NULL || !shard->holder->is_shard_lock)
+    if (shard->run->holder == NULL || !shard->run->holder->is_shard_lock)
         effect_log_enter_end(shard);
     victim_remove(eviction, victim);
     effect_log_leave(shard, outer);

@@ -43,7 +43,7 @@ void held_usage_note_all(struct shard *shard) {
 struct held_usage held_usage_get(const struct shard *shard) {
     if (LIKELY(!shard_stops_all(shard)))
         return held_measure(shard);
-    const struct shard *coordinator = shard->stopped_by;
+    const struct shard *coordinator = shard->run->stopped_by;
     struct held_usage sum = coordinator->eviction->stopped_usage;
     held_replace(&sum, (struct held_usage){0}, held_measure(coordinator));
     SHARD_SET_FOR_EACH (i, &coordinator->engine.used_shards) { /* I2 */
@@ -58,7 +58,7 @@ struct held_usage held_usage_get(const struct shard *shard) {
 struct held_usage held_usage_update(struct shard *shard) {
     if (LIKELY(!shard_stops_all(shard)))
         return held_measure(shard);
-    dcheck(shard->stopped_by == shard);
+    dcheck(shard->run->stopped_by == shard);
     shard_set_remove(&shard->engine.used_shards, shard->index);
     SHARD_SET_FOR_EACH (i, &shard->engine.used_shards) {
         const struct shard *used = shard->server->shards[i];

@@ -414,7 +414,7 @@ bool memory_limits_allows_fast_path(const struct eviction *eviction) {
     struct eviction *server = shard->eviction;
     const struct conn_window *window = &shard->host.window;
     dcheck(window->count != 0);
-    if (UNLIKELY(shard->host.arg_blobs != NULL ||
+    if (UNLIKELY(shard->run->arg_blobs != NULL ||
                  window->requests[window->count - 1].end > eviction->limit_bytes))
         return false; /* admission refuses a write that is larger than the limit */
     return memory_reclaim_allows_fast_path(server) ||

@@ -87,7 +87,8 @@ static bool reclaim_is_over(struct eviction *eviction, const struct memory_recla
 static void reclaim_empty_dbs(struct shard *shard) {
     const struct databases *all = shard->engine.databases;
     if (UNLIKELY(!link_is_empty(&all->unlimited.emptied) || !link_is_empty(&all->limited.emptied)) &&
-        shard->current == NULL && !key_locks_has_shard_lock(&shard->locks) && !gate_is_loading(shard->server))
+        shard->run->request == NULL && !key_locks_has_shard_lock(&shard->locks) &&
+        !gate_is_loading(shard->server))
         engine_free_empty_dbs(&shard->engine);
 }
 

@@ -110,7 +110,7 @@ static size_t output_limit_hard_bytes(const struct shard *shard, const struct co
 
 size_t output_limit_of_current(const struct resp_client *client) {
     const struct shard *shard = CONTAINER_OF(client, const struct shard, reply_client);
-    return output_limit_hard_bytes(shard, shard->current->to.conn);
+    return output_limit_hard_bytes(shard, shard->run->request->to.conn);
 }
 
 size_t output_limit_counted_bytes(struct buf_span reply, bool is_part) {

@@ -291,7 +291,7 @@ void aof_end(struct shard *shard, const struct request *r) {
     if (aof->sync == AOF_SYNC_ALWAYS && (aof->is_own_frame || aof_has_new_effects(shard)))
         fsync_delay_count_write(&aof->fsync_delay);
     /* I5. A reservation records its own request, and an attempt without effects may be repeated. */
-    if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY) && shard->reservation == NULL &&
+    if (UNLIKELY(r->flags & REQUEST_FROM_PRIMARY) && shard->run->reservation == NULL &&
         (!(r->flags & REQUEST_MAY_RETRY) || aof_has_new_effects(shard)))
         aof->applied = MAX_OF(aof->applied, number_of(shard, r));
     if (aof->is_own_frame)

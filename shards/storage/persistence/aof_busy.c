@@ -30,8 +30,8 @@ static void split_effects(struct aof *aof) {
         engine->effects_db = db;
         before -= head;
     }
-    if (aof->shard->undo)
-        undo_shift_effects(aof->shard->undo, before);
+    if (aof->shard->run->undo)
+        undo_shift_effects(aof->shard->run->undo, before);
     buf_deinit(&own);
 }
 

@@ -12,19 +12,18 @@ enum { LARGE = BLOB_SHARE_MIN_BYTES };
 struct rig {
     struct repl_log log;
     struct blob_list blobs;
-    const struct blob_list *arg_blobs;
     struct blob *blob;
     struct bytes value;
 };
 
 static void open_rig(struct rig *r) {
-    *r = (struct rig){.arg_blobs = &r->blobs, .blob = blob_try_new(LARGE)};
+    *r = (struct rig){.blob = blob_try_new(LARGE)};
     memset(r->blob->data, 'v', LARGE);
     r->value = bytes_of(r->blob->data, LARGE);
     blob_list_add(&r->blobs, r->blob);
     repl_log_init(&r->log);
     r->log.is_on = true;
-    r->log.arg_blobs = &r->arg_blobs;
+    r->log.arg_blobs = &r->blobs;
 }
 
 static void close_rig(struct rig *r) {
@@ -69,7 +68,7 @@ Test(repl_values, the_log_shares_an_argument_until_it_is_rolled_back) {
 Test(repl_values, the_log_copies_a_value_that_is_in_no_blob_of_the_command) {
     struct rig r;
     open_rig(&r);
-    r.arg_blobs = NULL;
+    r.log.arg_blobs = NULL;
     put_echo(&r, r.value);
     r.blob->data[0] = 'x';
     struct buf_ref_range values = buf_ref_range_of(repl_log_take_records(&r.log, false));

@@ -55,7 +55,8 @@ static void stage_begin(struct stage *s) {
     repl_log_init(&s->repl_log);
     s->shard->repl_log = &s->repl_log;
     s->shard->monitor = &s->monitor;
-    s->shard->current = &s->request;
+    s->shard->run = &s->shard->base_run;
+    s->shard->run->request = &s->request;
     resp_out_init(&s->out, &s->reply, 2);
     pubsub_init(s->shard->pubsub);
     link_init_head(&s->shard->host.with_output);

@@ -21,7 +21,7 @@ Test(held_usage, only_the_coordinator_and_the_owners_of_opened_keys_are_measured
     struct shard *coordinator = server->shards[0];
     struct engine *engines[SHARD_COUNT];
     for (unsigned i = 0; i < SHARD_COUNT; i++) {
-        server->shards[i]->stopped_by = coordinator;
+        server->shards[i]->run->stopped_by = coordinator;
         engines[i] = &server->shards[i]->engine;
     }
     held_usage_begin(coordinator);
