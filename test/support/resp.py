@@ -325,6 +325,10 @@ class Client:
         self.buffer += more
         return False
 
+    def address(self):
+        """As the server sees it."""
+        return "%s:%d" % self.sock.getsockname()
+
     def close(self):
         self.sock.close()
 

@@ -40,6 +40,19 @@ def wait_for_blocked(server, count):
         wait_for_info(watcher, "clients", "blocked_clients", count)
 
 
+def count_blocked(server):
+    with server.client() as watcher:
+        return int(info_dict(watcher("INFO", "clients"))["blocked_clients"])
+
+
+def start_blocked(server, *command, resp=2):
+    """Returns a client that is blocked in the given command."""
+    client, before = server.client(resp), count_blocked(server)
+    client.send(*command)
+    wait_for_blocked(server, before + 1)
+    return client
+
+
 def is_stopped(thread):
     """Whether a thread, given by its directory in /proc, runs no more user code. io_uring's workers never run any."""
     try:

@@ -9,31 +9,9 @@ from support import stall
 from support.no_reply import has_no_reply
 from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
-from support.wait import wait_for_blocked, wait_until
+from support.wait import count_blocked, start_blocked, wait_for_blocked, wait_until
 
 KEYS = [f"key:{i}" for i in range(12)]
-
-
-def start_blocked(server, *command, resp=2):
-    """Returns a client that is blocked in the given command."""
-    client = server.client(resp)
-    before = blocked(server)
-    client.send(*command)
-    wait_for_blocked(server, before + 1)
-    return client
-
-
-def blocked(server):
-    with server.client() as watcher:
-        return int(info_dict(watcher("INFO", "clients"))["blocked_clients"])
-
-
-def test_an_available_element_is_popped_without_blocking(server, client):
-    for key in KEYS:
-        client("RPUSH", key, "a", "b")
-        assert client("BLPOP", "none", key, "0") == [key.encode(), b"a"]
-        assert client("BRPOP", key, "0") == [key.encode(), b"b"]
-        assert client("EXISTS", key) == 0
 
 
 def test_a_negative_timeout_that_rounds_to_zero_is_accepted(client):
@@ -114,7 +92,7 @@ def test_blocking_timeout(server, client, resp):
             assert client.raw == (b"*-1\r\n" if resp == 2 else b"_\r\n")
     assert client("BLMOVE", KEYS[0], KEYS[1], "LEFT", "RIGHT", "0.02") is None
     assert client.raw == (b"*-1\r\n" if resp == 2 else b"_\r\n")
-    assert blocked(server) == 0
+    assert count_blocked(server) == 0
 
 
 def test_timeouts_fire_when_later_clients_have_earlier_deadlines(server):
@@ -122,7 +100,7 @@ def test_timeouts_fire_when_later_clients_have_earlier_deadlines(server):
     for i, other in enumerate(others):  # not start_blocked: the first may time out before the last has blocked
         other.send("BLPOP", KEYS[i % 3], KEYS[i % 5], str(0.5 - 0.02 * i))
     assert [other.reply() for other in others] == [None] * 10
-    assert blocked(server) == 0
+    assert count_blocked(server) == 0
 
 
 def test_a_blocked_command_delays_the_rest_of_its_pipeline(server, client):
@@ -357,10 +335,11 @@ def test_maxmemory_is_rechecked_when_a_move_unblocks(server, client):
 
 
 def test_sort_store_unblocks(server, client):
-    for key in KEYS[:4]:
+    client("MSET", "w_1", 10, "w_2", 20, "w_3", 30)
+    for key, options in zip(KEYS, ("", "BY w_*", "BY w_* GET #", "")):
         client("RPUSH", "source", "3", "1", "2")
         other = start_blocked(server, "BLPOP", key, KEYS[11], "0")
-        assert client("SORT", "source", "STORE", key) == 3
+        assert client.do(f"SORT source {options} STORE {key}") == 3
         assert other.reply() == [key.encode(), b"1"]
         assert client("LRANGE", key, "0", "-1") == [b"2", b"3"]
         client("DEL", "source", key)
@@ -380,27 +359,6 @@ def test_blocking_zset_pops_are_served_fifo(server, client):
         client("DEL", key)
         client("RPUSH", key, "v")
         assert lists.reply() == [key.encode(), b"v"]
-
-
-def test_all_blocked_stream_readers_are_served(server, client):
-    for key in KEYS[:4]:
-        readers = [start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", key, KEYS[7], "$", "$") for _ in range(3)]
-        late = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", key, "2-0")
-        assert client("XADD", key, "1-1", "f", "v") == b"1-1"
-        for reader in readers:
-            assert reader.reply() == [[key.encode(), [[b"1-1", [b"f", b"v"]]]]]
-        assert has_no_reply(client, late)
-        client("XADD", key, "2-1", "f", "w")
-        assert late.reply() == [[key.encode(), [[b"2-1", [b"f", b"w"]]]]]
-
-
-def test_readers_of_one_group_are_served_in_order(server, client):
-    for key in KEYS[:4]:
-        client("XGROUP", "CREATE", key, "g", "$", "MKSTREAM")
-        readers = [start_blocked(server, "XREADGROUP", "GROUP", "g", f"c{i}", "BLOCK", "0", "STREAMS", key, ">") for i in range(4)]
-        for i, reader in enumerate(readers):
-            entry = client("XADD", key, "*", "n", i)
-            assert reader.reply() == [[key.encode(), [[entry, [b"n", str(i).encode()]]]]]
 
 
 def test_groups_deliver_each_entry_once_across_shards(server, client):

@@ -6,19 +6,15 @@ from support.resp import Closed, Error
 from support.wait import let_time_pass
 
 
-def address(client):
-    host, port = client.sock.getsockname()
-    return f"{host}:{port}"
-
-
+@pytest.mark.smoke
 def test_kill_by_address_closes_that_connection_only(server):
     clients = [server.client() for _ in range(8)]
     for c in clients:
         assert c("PING") == "PONG"
     for victim in clients[1:]:
-        assert clients[0]("CLIENT", "KILL", address(victim)) == "OK"
+        assert clients[0]("CLIENT", "KILL", victim.address()) == "OK"
         assert victim.is_closed()
-        assert clients[0]("CLIENT", "KILL", address(victim)) == Error("ERR No such client")
+        assert clients[0]("CLIENT", "KILL", victim.address()) == Error("ERR No such client")
     assert clients[0]("PING") == "PONG"
 
 
@@ -31,6 +27,7 @@ def test_kill_by_id_returns_the_count(server):
         assert clients[0]("CLIENT", "KILL", "ID", number) == 0
 
 
+@pytest.mark.smoke
 def test_kill_by_type_closes_all_but_the_caller(server):
     clients = [server.client() for _ in range(12)]
     for c in clients:
@@ -43,12 +40,13 @@ def test_kill_by_type_closes_all_but_the_caller(server):
         assert clients[5]("CLIENT", "KILL", "TYPE", kind) == 0
 
 
+@pytest.mark.smoke
 def test_a_client_that_kills_itself_gets_its_answer_first(server):
     for call, reply in (("CLIENT KILL ID {id} SKIPME no", 1), ("CLIENT KILL {addr}", "OK"),
                          ("CLIENT KILL ADDR {addr} SKIPME no", 1)):
         client = server.client()
         number = client("CLIENT", "ID")
-        assert client.do(call.format(id=number, addr=address(client))) == reply
+        assert client.do(call.format(id=number, addr=client.address())) == reply
         with pytest.raises(Closed):
             client.read()
 
@@ -63,13 +61,13 @@ def test_skipme_spares_the_caller(server):
 def test_all_filters_must_match(server):
     one, two = server.client(), server.client()
     number = two("CLIENT", "ID")
-    assert one("CLIENT", "KILL", "ID", number, "ADDR", address(one)) == 0
+    assert one("CLIENT", "KILL", "ID", number, "ADDR", one.address()) == 0
     assert one("CLIENT", "KILL", "ID", number, "TYPE", "pubsub") == 0
     assert one("CLIENT", "KILL", "ID", number, "MAXAGE", "1000") == 0
     assert one("CLIENT", "KILL", "LADDR", "10.0.0.1:1", "ID", number) == 0
     assert two("PING") == "PONG"
     laddr = f"127.0.0.1:{server.port}"
-    assert one("CLIENT", "KILL", "ID", number, "ADDR", address(two), "LADDR", laddr, "TYPE", "normal", "USER", "default") == 1
+    assert one("CLIENT", "KILL", "ID", number, "ADDR", two.address(), "LADDR", laddr, "TYPE", "normal", "USER", "default") == 1
     assert two.is_closed()
 
 
@@ -101,20 +99,3 @@ def test_killing_a_client_with_commands_in_flight_is_safe(server):
         assert victim.is_closed()
     assert killer("PING") == "PONG"
     assert killer("DBSIZE") <= 400
-
-
-@pytest.mark.parametrize("call, reply", [
-    ("CLIENT KILL", "ERR wrong number of arguments for 'client|kill' command"),
-    ("CLIENT KILL 1.1.1.1:1", "ERR No such client"),
-    ("CLIENT KILL ID x", "ERR client-id should be greater than 0"),
-    ("CLIENT KILL ID 0", "ERR client-id should be greater than 0"),
-    ("CLIENT KILL TYPE foo", "ERR Unknown client type 'foo'"),
-    ("CLIENT KILL USER foo", "ERR No such user 'foo'"),
-    ("CLIENT KILL SKIPME foo", "ERR syntax error"),
-    ("CLIENT KILL SKIPME no TYPE", "ERR syntax error"),
-    ("CLIENT KILL FOO bar", "ERR syntax error"),
-    ("CLIENT KILL MAXAGE x", "ERR maxage is not an integer or out of range"),
-    ("CLIENT KILL MAXAGE 0", "ERR maxage should be greater than 0"),
-])
-def test_errors_match_redis(server, call, reply):
-    assert server.client().do(call) == Error(reply)

@@ -165,47 +165,48 @@ def test_large_commands_do_not_pile_up_behind_a_stalled_shard(new_server):
     assert client.read() == "OK"
 
 
-def test_unauthenticated_clients_have_lower_limits(new_server):
-    for shards in (1, 2, 7):
-        server = new_server(shards=shards, args={"requirepass": "secret"}, start=False)
-        server.start(wait=False)
-        wait_until(lambda: log_has(server, "Ready to accept"))
-        many = server.client()
-        many.send("ECHO", *["x"] * 10)
-        assert many.read() == Error("ERR Protocol error: unauthenticated multibulk length")
-        assert many.is_closed()
-        long = server.client()
-        long.send_raw(b"*2\r\n$4\r\nECHO\r\n$20000\r\n")
-        assert long.read() == Error("ERR Protocol error: unauthenticated bulk length")
-        assert long.is_closed()
-        admin = server.client()  # after a short turn, the socket would take the few replies, and none would be pending
-        assert admin.pipeline("AUTH secret", "CONFIG SET client-turn-us 1000000") == ["OK", "OK"]
-        non_reader = server.client()
-        try:
-            for _ in range(300):
-                non_reader.send_raw(b"GET k\r\n" * 1000)
-        except (BrokenPipeError, ConnectionResetError):
-            pass
-        else:
-            assert non_reader.is_closed()
-        known = server.client()
-        assert known("GET", "k") == Error("NOAUTH Authentication required.")
-        assert known("AUTH", "secret") == "OK"
-        assert known("ECHO", "x" * 100_000) == b"x" * 100_000
+@pytest.mark.parametrize("shards", (1, 2, 7))
+def test_unauthenticated_clients_have_lower_limits(new_server, shards):
+    server = new_server(shards=shards, args={"requirepass": "secret"}, start=False)
+    server.start(wait=False)
+    wait_until(lambda: log_has(server, "Ready to accept"))
+    many = server.client()
+    many.send("ECHO", *["x"] * 10)
+    assert many.read() == Error("ERR Protocol error: unauthenticated multibulk length")
+    assert many.is_closed()
+    long = server.client()
+    long.send_raw(b"*2\r\n$4\r\nECHO\r\n$20000\r\n")
+    assert long.read() == Error("ERR Protocol error: unauthenticated bulk length")
+    assert long.is_closed()
+    admin = server.client()  # after a short turn, the socket would take the few replies, and none would be pending
+    assert admin.pipeline("AUTH secret", "CONFIG SET client-turn-us 1000000") == ["OK", "OK"]
+    non_reader = server.client()
+    try:
+        for _ in range(300):
+            non_reader.send_raw(b"GET k\r\n" * 1000)
+    except (BrokenPipeError, ConnectionResetError):
+        pass
+    else:
+        assert non_reader.is_closed()
+    known = server.client()
+    assert known("GET", "k") == Error("NOAUTH Authentication required.")
+    assert known("AUTH", "secret") == "OK"
+    assert known("ECHO", "x" * 100_000) == b"x" * 100_000
 
 
-def test_http_requests_are_refused_and_logged_once(new_server):
-    for shards in (1, 2, 7):
-        server = new_server(shards=shards)
-        protected = server.client()
-        for request in (b"POST / HTTP/1.1\r\nHost: x\r\n\r\nSET k v\r\n", b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\nSET k v\r\n"):
-            browser = server.client()
-            browser.send_raw(request)
-            assert browser.is_closed()
-        assert protected("GET", "k") is None
-        log = server.log_since_start()
-        assert log.count("Possible SECURITY ATTACK detected.") == 1
-        assert re.search(r"Connection from 127\.0\.0\.1:\d+ aborted\.", log)
+@pytest.mark.smoke
+@pytest.mark.parametrize("shards", (1, 2, 7))
+def test_http_requests_are_refused_and_logged_once(new_server, shards):
+    server = new_server(shards=shards)
+    protected = server.client()
+    for request in (b"POST / HTTP/1.1\r\nHost: x\r\n\r\nSET k v\r\n", b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\nSET k v\r\n"):
+        browser = server.client()
+        browser.send_raw(request)
+        assert browser.is_closed()
+    assert protected("GET", "k") is None
+    log = server.log_since_start()
+    assert log.count("Possible SECURITY ATTACK detected.") == 1
+    assert re.search(r"Connection from 127\.0\.0\.1:\d+ aborted\.", log)
 
 
 def test_idle_clients_are_disconnected(server):
@@ -229,20 +230,20 @@ def test_monitors_are_exempt_from_the_idle_timeout(server):
     assert b" flags=O " in control("CLIENT", "LIST")
 
 
-def test_exceeding_maxclients_returns_an_error(new_server):
-    for shards in (1, 2, 7):
-        server = new_server(shards=shards, args={"maxclients": "10"})
-        clients = [server.client()]
-        wait_for_info(clients[0], "clients", "connected_clients", 1)  # the readiness probe has disconnected
-        for _ in range(9):
-            clients.append(server.client())
-            assert clients[-1]("PING") == "PONG"
-        extra = server.client()
-        assert extra.read() == Error("ERR max number of clients reached")
-        assert extra.is_closed()
-        clients.pop().close()
-        wait_until(lambda: responds(server))
-        assert int(info_dict(clients[0]("INFO", "stats"))["rejected_connections"]) >= 1
+@pytest.mark.parametrize("shards", (1, 2, 7))
+def test_exceeding_maxclients_returns_an_error(new_server, shards):
+    server = new_server(shards=shards, args={"maxclients": "10"})
+    clients = [server.client()]
+    wait_for_info(clients[0], "clients", "connected_clients", 1)  # the readiness probe has disconnected
+    for _ in range(9):
+        clients.append(server.client())
+        assert clients[-1]("PING") == "PONG"
+    extra = server.client()
+    assert extra.read() == Error("ERR max number of clients reached")
+    assert extra.is_closed()
+    clients.pop().close()
+    wait_until(lambda: responds(server))
+    assert int(info_dict(clients[0]("INFO", "stats"))["rejected_connections"]) >= 1
 
 
 def responds(server):

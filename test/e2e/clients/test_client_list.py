@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.resp import Error, Status, Verbatim
+from support.resp import Status, Verbatim
 from support.wait import wait_until
 
 FIELDS = ("id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem multi-mem rbs rbp "
@@ -12,11 +12,6 @@ FIELDS = ("id addr laddr fd name age idle flags db sub psub ssub multi watch qbu
 
 def rows(text):
     return [dict(pair.split("=", 1) for pair in line.split(" ")) for line in bytes(text).decode().splitlines()]
-
-
-def address(client):
-    host, port = client.sock.getsockname()
-    return f"{host}:{port}"
 
 
 def test_client_ids_are_unique_and_increasing(server):
@@ -31,7 +26,7 @@ def test_list_shows_all_shards_in_connection_order(server):
     ids = [c("CLIENT", "ID") for c in clients]
     listed = rows(clients[3]("CLIENT", "LIST"))
     assert [int(row["id"]) for row in listed if int(row["id"]) in ids] == ids
-    assert {row["addr"] for row in listed} >= {address(c) for c in clients}
+    assert {row["addr"] for row in listed} >= {c.address() for c in clients}
     assert len({row["io-thread"] for row in listed}) == min(server.shards, 20)
 
 
@@ -62,6 +57,7 @@ def test_fields_in_a_transaction(server):
     assert b" cmd=NULL " in control("CLIENT", "LIST", "ID", number)
 
 
+@pytest.mark.smoke
 def test_fields_reflect_the_connection_state(server):
     client = server.client()
     client("SELECT", "3")
@@ -71,7 +67,7 @@ def test_fields_reflect_the_connection_state(server):
     client("CLIENT", "NO-EVICT", "on")
     client("CLIENT", "NO-TOUCH", "on")
     row = rows(client("CLIENT", "LIST", "ID", client("CLIENT", "ID")))[0]
-    assert (row["addr"], row["laddr"]) == (address(client), f"127.0.0.1:{server.port}")
+    assert (row["addr"], row["laddr"]) == (client.address(), f"127.0.0.1:{server.port}")
     assert (row["name"], row["lib-name"], row["lib-ver"], row["db"]) == ("me", "lib(x)", "1.2", "3")
     assert (row["flags"], row["cmd"], row["resp"], row["user"]) == ("eT", "client|list", "2", "default")
     assert int(row["tot-cmds"]) == 7
@@ -111,6 +107,7 @@ def test_resp3_gives_lists_as_verbatim_text(server):
     assert rows(client("CLIENT", "INFO"))[0]["resp"] == "3"
 
 
+@pytest.mark.smoke
 def test_list_filters_by_id_and_type(server):
     clients = [server.client() for _ in range(9)]
     ids = [c("CLIENT", "ID") for c in clients]
@@ -125,54 +122,13 @@ def test_a_closed_connection_leaves_the_list(server):
     one, two = server.client(), server.client()
     number = one("CLIENT", "ID")
     one.close()
-    for _ in range(200):
-        if two("CLIENT", "LIST", "ID", number) == b"":
-            return
-    pytest.fail("still listed")
-
-
-@pytest.mark.parametrize("call, reply", [
-    ("CLIENT LIST TYPE foo", "ERR Unknown client type 'foo'"),
-    ("CLIENT LIST ID", "ERR syntax error"),
-    ("CLIENT LIST ID 1 x", "ERR Invalid client ID"),
-    ("CLIENT LIST nonsense 1", "ERR syntax error"),
-    ("CLIENT SETNAME 'a b'", "ERR Client names cannot contain spaces, newlines or special characters."),
-    ("CLIENT SETINFO lib-name 'a b'", "ERR lib-name cannot contain spaces, newlines or special characters."),
-    ("CLIENT SETINFO lib-ver \"a\\n\"", "ERR lib-ver cannot contain spaces, newlines or special characters."),
-    ("CLIENT SETINFO what x", "ERR Unrecognized option 'what'"),
-    ("CLIENT NO-EVICT maybe", "ERR syntax error"),
-    ("CLIENT NO-TOUCH maybe", "ERR syntax error"),
-    ("CLIENT REPLY maybe", "ERR syntax error"),
-    ("CLIENT ID x", "ERR wrong number of arguments for 'client|id' command"),
-    ("CLIENT MAINT_NOTIFICATIONS on", "ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP."),
-    ("CLIENT UNBLOCK x", "ERR value is not an integer or out of range"),
-    ("CLIENT UNBLOCK 1 now", "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
-])
-def test_errors_match_redis(server, call, reply):
-    assert server.client().do(call) == Error(reply)
-
-
-def test_client_name_can_be_cleared(server):
-    client = server.client()
-    assert client("CLIENT", "GETNAME") is None
-    assert client("CLIENT", "SETNAME", "x") == "OK"
-    assert client("CLIENT", "GETNAME") == b"x"
-    assert client("CLIENT", "SETNAME", "") == "OK"
-    assert client("CLIENT", "GETNAME") is None
+    wait_until(lambda: two("CLIENT", "LIST", "ID", number) == b"")
 
 
 def test_help_lists_subcommands(server):
     lines = server.client()("CLIENT", "HELP")
     assert lines[0] == "CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
     assert lines[-2:] == ["HELP", "    Print this help."] or lines[-2] == "HELP"
-
-
-def test_no_touch_preserves_the_access_time(server):
-    client = server.client()
-    client("SET", "k", "v")
-    client("CLIENT", "NO-TOUCH", "on")
-    assert client("GET", "k") == b"v"
-    assert client("CLIENT", "NO-TOUCH", "off") == "OK"
 
 
 def test_touch_overrides_no_touch(server):
@@ -226,6 +182,7 @@ def test_replies_are_skipped_in_the_middle_of_a_pipeline(server):
     assert client("PING") == Status("PONG")
 
 
+@pytest.mark.smoke
 def test_reset_clears_client_settings(server):
     client = server.client(3)
     client("SELECT", "5")

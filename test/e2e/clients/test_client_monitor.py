@@ -3,6 +3,8 @@
 import re
 import time
 
+import pytest
+
 from support.no_reply import has_no_reply
 from support.resp import Closed, Error, Status
 from support.wait import wait_until
@@ -16,11 +18,6 @@ def monitor(server, resp=2):
     return client
 
 
-def address(client):
-    host, port = client.sock.getsockname()
-    return f"{host}:{port}"
-
-
 def read_monitor_lines(client, count):
     """The next lines as (db, address, command)."""
     found = []
@@ -31,10 +28,11 @@ def read_monitor_lines(client, count):
     return found
 
 
+@pytest.mark.smoke
 def test_commands_of_one_client_are_shown_in_their_order(server):
     watcher, client = monitor(server), server.client()
     client.pipeline(*[("SET", f"k{i}", i) for i in range(50)])
-    assert read_monitor_lines(watcher, 50) == [(0, address(client), f'"SET" "k{i}" "{i}"') for i in range(50)]
+    assert read_monitor_lines(watcher, 50) == [(0, client.address(), f'"SET" "k{i}" "{i}"') for i in range(50)]
 
 
 def test_every_monitor_sees_the_clients_of_every_shard(server):
@@ -43,8 +41,8 @@ def test_every_monitor_sees_the_clients_of_every_shard(server):
     for i, client in enumerate(clients):
         client("SELECT", "2")
         client("GET", f"k{i}")
-    expected = {(0, address(c), '"SELECT" "2"') for c in clients}
-    expected |= {(2, address(c), f'"GET" "k{i}"') for i, c in enumerate(clients)}
+    expected = {(0, c.address(), '"SELECT" "2"') for c in clients}
+    expected |= {(2, c.address(), f'"GET" "k{i}"') for i, c in enumerate(clients)}
     for watcher in watchers:
         assert set(read_monitor_lines(watcher, 16)) == expected
 
@@ -60,14 +58,14 @@ def test_a_cross_shard_command_is_shown_once(server):
 def test_a_script_is_shown_before_its_calls(server):
     watcher, client = monitor(server), server.client()
     client("SELECT", 2)
-    assert read_monitor_lines(watcher, 1) == [(0, address(client), '"SELECT" "2"')]
+    assert read_monitor_lines(watcher, 1) == [(0, client.address(), '"SELECT" "2"')]
     for key in ("a", "b", "c", "d"):
         client("EVAL", "redis.call('set', KEYS[1], ARGV[1])", 1, key, "v")
-        assert read_monitor_lines(watcher, 2) == [(2, address(client), f'"EVAL" "redis.call(\'set\', KEYS[1], ARGV[1])" "1" "{key}" "v"'),
+        assert read_monitor_lines(watcher, 2) == [(2, client.address(), f'"EVAL" "redis.call(\'set\', KEYS[1], ARGV[1])" "1" "{key}" "v"'),
                                      (2, "lua", f'"set" "{key}" "v"')]
     client("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function(keys) return redis.call('GET', keys[1]) end)")
     assert client("FCALL", "f", 1, "a") == b"v"
-    assert [line[1:] for line in read_monitor_lines(watcher, 3)][1:] == [(address(client), '"FCALL" "f" "1" "a"'), ("lua", '"GET" "a"')]
+    assert [line[1:] for line in read_monitor_lines(watcher, 3)][1:] == [(client.address(), '"FCALL" "f" "1" "a"'), ("lua", '"GET" "a"')]
 
 
 def test_calls_of_a_retried_script_are_shown_once(server):
@@ -85,6 +83,7 @@ def test_arguments_are_quoted(server):
     assert read_monitor_lines(watcher, 1)[0][2] == r'"ECHO" "a\"b\\c\n\r\t\a\b\x00\xff~ "'
 
 
+@pytest.mark.smoke
 def test_passwords_and_admin_commands_are_not_shown(server):
     watcher, client = monitor(server), server.client()
     client("AUTH", "secret")

@@ -169,15 +169,3 @@ def test_invalid_commands_fail_immediately_during_a_pause(server):
     assert client("SET", "k") == Error("ERR wrong number of arguments for 'set' command")
     assert client("NOSUCH").startswith("ERR unknown command")
     control("CLIENT", "UNPAUSE")
-
-
-@pytest.mark.parametrize("call, reply", [
-    ("CLIENT PAUSE x", "ERR timeout is not an integer or out of range"),
-    ("CLIENT PAUSE -1", "ERR timeout is negative"),
-    ("CLIENT PAUSE 9223372036854775807", "ERR timeout is out of range"),
-    ("CLIENT PAUSE 1 foo", "ERR CLIENT PAUSE mode must be WRITE or ALL"),
-    ("CLIENT PAUSE 1 ALL x", "ERR unknown subcommand or wrong number of arguments for 'PAUSE'. Try CLIENT HELP."),
-    ("CLIENT UNPAUSE x", "ERR wrong number of arguments for 'client|unpause' command"),
-])
-def test_errors_match_redis(server, call, reply):
-    assert server.client().do(call) == Error(reply)

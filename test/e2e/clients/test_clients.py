@@ -1,145 +1,15 @@
-"""Connection handling and basic CLIENT commands."""
+"""Connection handling."""
 
 import re
 import signal
-import time
 
 import pytest
 
 from support.matrix import BACKENDS
-from support.resp import Closed, Error, encode
+from support.resp import encode
 from support.wait import suspend, wait_for_info, wait_until
 
 pytestmark = pytest.mark.smoke
-
-
-def fields(line):
-    return dict(word.split("=", 1) for word in line.split(" "))
-
-
-def clients(client, *args):
-    text = bytes(client("CLIENT", "LIST", *args)).decode()
-    return [fields(line) for line in text.splitlines()]
-
-
-def test_ids_are_unique_and_increasing(server):
-    ids = [server.client()("CLIENT", "ID") for _ in range(20)]
-    assert ids == sorted(set(ids))
-
-
-def test_list_shows_every_client(server):
-    first, second = server.client(), server.client(resp=3)
-    first("CLIENT", "SETNAME", "one")
-    second("CLIENT", "SETNAME", "two")
-    second("SELECT", "3")
-    listed = {one["name"]: one for one in clients(first)}
-    assert {"one", "two"} <= set(listed)
-    assert listed["two"]["db"] == "3"
-    assert listed["two"]["resp"] == "3"
-    assert listed["one"]["cmd"] == "client|list"
-    assert listed["one"]["addr"].startswith("127.0.0.1:")
-    assert listed["one"]["laddr"] == f"127.0.0.1:{server.tls_port or server.port}"
-    for name in ("id", "fd", "age", "idle", "flags", "sub", "psub", "multi", "qbuf", "qbuf-free", "argv-mem", "obl", "oll",
-                 "omem", "tot-mem", "events", "user", "redir", "lib-name", "lib-ver"):
-        assert name in listed["one"], name
-
-
-def test_list_by_id(server):
-    first, second = server.client(), server.client()
-    wanted = [first("CLIENT", "ID"), second("CLIENT", "ID")]
-    assert sorted(int(one["id"]) for one in clients(first, "ID", *wanted)) == sorted(wanted)
-
-
-def test_info_describes_the_calling_client(server):
-    client = server.client()
-    client("CLIENT", "SETNAME", "me")
-    info = fields(bytes(client("CLIENT", "INFO")).decode().strip())
-    assert info["name"] == "me"
-    assert int(info["id"]) == client("CLIENT", "ID")
-
-
-def test_setinfo_names_the_library(server):
-    client = server.client()
-    assert client("CLIENT", "SETINFO", "LIB-NAME", "lib") == "OK"
-    assert client("CLIENT", "SETINFO", "LIB-VER", "1.2.3") == "OK"
-    info = fields(bytes(client("CLIENT", "INFO")).decode().strip())
-    assert (info["lib-name"], info["lib-ver"]) == ("lib", "1.2.3")
-    assert isinstance(client("CLIENT", "SETINFO", "NOSUCH", "x"), Error)
-    assert isinstance(client("CLIENT", "SETINFO", "LIB-NAME", "a b"), Error)
-
-
-def test_kill_by_id(server):
-    killer, victim = server.client(), server.client()
-    assert killer("CLIENT", "KILL", "ID", victim("CLIENT", "ID")) == 1
-    assert victim.is_closed()
-    assert killer("PING") == "PONG"
-
-
-def test_kill_by_address(server):
-    killer, victim = server.client(), server.client()
-    assert victim("PING") == "PONG"  # ensures that the server has accepted the connection
-    address = "%s:%d" % victim.sock.getsockname()
-    assert killer("CLIENT", "KILL", address) == "OK"
-    assert victim.is_closed()
-    assert killer("CLIENT", "KILL", address) == "ERR No such client"
-
-
-def test_kill_by_filters(server):
-    killer = server.client()
-    victims = [server.client() for _ in range(5)]
-    for victim in victims:
-        victim("PING")
-    assert killer("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes") >= 5
-    assert all(victim.is_closed() for victim in victims)
-    assert killer("PING") == "PONG"
-
-
-def test_self_kill_replies_before_closing(server):
-    client = server.client()
-    assert client("CLIENT", "KILL", "ID", client("CLIENT", "ID"), "SKIPME", "no") == 1
-    assert client.is_closed()
-
-
-def test_reset_clears_connection_state(server):
-    client = server.client(resp=3)
-    client("CLIENT", "SETNAME", "me")
-    client("SELECT", "2")
-    assert client("RESET") == "RESET"
-    assert client("CLIENT", "GETNAME") is None
-    info = fields(bytes(client("CLIENT", "INFO")).decode().strip())
-    assert info["db"] == "0"
-    assert info["resp"] == "2"
-
-
-def test_monitor_shows_commands_and_hides_secrets(server):
-    watcher, worker = server.client(), server.client()
-    assert watcher("MONITOR") == "OK"
-    worker("SET", "k", "a \"quoted\" value\n")
-    worker("AUTH", "default", "secret-word")
-    worker("GET", "k")
-    lines = []
-    while not lines or '"GET"' not in lines[-1].upper():
-        lines.append(str(watcher.read()))
-    assert any('"SET" "k" "a \\"quoted\\" value\\n"' in line for line in lines)
-    assert not any("secret-word" in line for line in lines)
-    stamp = lines[0].split(" ")[0]
-    assert abs(float(stamp) - time.time()) < 60
-
-
-def test_monitor_sees_commands_of_all_shards_in_the_order_of_their_replies(server):
-    watcher, worker = server.client(), server.client()
-    watcher("MONITOR")
-    for i in range(30):
-        worker("SET", f"key{i}", i)
-    seen = [str(watcher.read()).rsplit(" ", 1)[1] for _ in range(30)]
-    assert seen == [f'"{i}"' for i in range(30)]
-
-
-def test_quit_replies_before_closing(server):
-    client = server.client()
-    replies = client.pipeline("SET k v", "QUIT")
-    assert replies == ["OK", "OK"]
-    assert client.is_closed()
 
 
 def test_disconnect_in_the_middle_of_a_request(server):
@@ -237,22 +107,6 @@ def test_unix_socket_is_served_too(server):
     client = server.client(unix=True)
     assert client("SET", "k", "v") == "OK"
     assert server.client()("GET", "k") == b"v"
-
-
-@pytest.mark.parametrize("request_line", [b"POST / HTTP/1.1\r\nHost: x\r\n\r\n", b"Host: x\r\n",
-                                          b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"])
-def test_http_requests_close_the_connection(server, request_line):
-    client = server.client()
-    client.send_raw(request_line)
-    assert client.is_closed(2)
-
-
-def test_protocol_errors_reply_and_close_the_connection(server):
-    client = server.client()
-    client.send_raw(b"*1\r\n$x\r\n")
-    assert client.reply() == "ERR Protocol error: invalid bulk length"
-    with pytest.raises(Closed):
-        client.reply()
 
 
 def test_big_inline_request_is_refused(server):

@@ -142,7 +142,8 @@ def test_a_script_that_is_retried_reports_each_event_once(new_server):
     assert [event.split()[0] for event in events.take()] == ["overwritten", "type_changed", "hset", "subkeyevent:hset"]
 
 
-@pytest.mark.parametrize("classes, shown", [("VITSmEKcondtexzhsl", b"lshzxetdnocKEmSTIV"), ("KEAoc", b"AocKE")])
+@pytest.mark.parametrize("classes, shown", [("VITSmEKcondtexzhsl", b"lshzxetdnocKEmSTIV"), ("KEAoc", b"AocKE"),
+                                            ("Ex", b"xE"), ("", b""), ("Kg$lshzxetdanm", b"AnKm")])
 def test_classes_are_listed_in_a_fixed_order(server, classes, shown):
     """Redis omits n, o and c beside A, which loses them in CONFIG REWRITE."""
     assert server.client().pipeline(("CONFIG", "SET", "notify-keyspace-events", classes), "CONFIG GET notify-keyspace-events")[1][1] == shown

@@ -233,13 +233,6 @@ def test_redis_py(server):
     connection.close()
 
 
-@pytest.mark.parametrize("requested, shown", [("KEA", b"AKE"), ("Ex", b"xE"), ("", b""), ("Kg$lshzxetdanm", b"AnKm"), ("gE", b"gE")])
-def test_notify_keyspace_events_flags(server, requested, shown):
-    client = server.client()
-    assert client("CONFIG", "SET", "notify-keyspace-events", requested) == "OK"
-    assert client("CONFIG", "GET", "notify-keyspace-events")[1] == shown
-
-
 def test_lazy_and_active_expiry_notify(server):
     subscriber, client = server.client(), server.client()
     client("CONFIG", "SET", "notify-keyspace-events", "Ex")

@@ -5,26 +5,12 @@ import time
 import pytest
 
 from support.replication import wait_for_replicas
-from support.resp import Map, info_dict
-from support.wait import wait_for_blocked
+from support.resp import Map
+from support.wait import start_blocked
 
 pytestmark = pytest.mark.smoke
 
 KEYS = [f"stream:{i}" for i in range(8)]
-
-
-def blocked(server):
-    with server.client() as watcher:
-        return int(info_dict(watcher("INFO", "clients"))["blocked_clients"])
-
-
-def start_blocked(server, *command, resp=2):
-    """Returns a client that is blocked in the given command."""
-    client = server.client(resp)
-    before = blocked(server)
-    client.send(*command)
-    wait_for_blocked(server, before + 1)
-    return client
 
 
 def ids(reply):

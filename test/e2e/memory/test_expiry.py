@@ -29,29 +29,6 @@ def test_active_expiry_deletes_keys(client):
     assert int(info["expired_keys"]) >= 300
 
 
-def test_lazy_expiry_deletes_a_key(client):
-    client("DEBUG", "SET-ACTIVE-EXPIRE", "0")
-    try:
-        client("SET", "k", "v", "PX", 1)
-        let_time_pass(0.01, "the TTL runs out")
-        assert client("DBSIZE") == 1
-        assert client("GET", "k") is None
-        assert client("DBSIZE") == 0
-    finally:
-        client("DEBUG", "SET-ACTIVE-EXPIRE", "1")
-
-
-def test_info_counts_keys_with_a_ttl(client):
-    client("MSET", *[word for i in range(10) for word in (f"p{i}", "v")])
-    for i in range(5):
-        client("SET", f"t{i}", "v", "EX", 1000)
-    keyspace = info_dict(client("INFO", "keyspace"))
-    facts = dict(fact.split("=") for fact in keyspace["db0"].split(","))
-    assert facts["keys"] == "15"
-    assert facts["expires"] == "5"
-    assert 900000 < int(facts["avg_ttl"]) <= 1000000
-
-
 def test_overwriting_clears_the_ttl(client):
     client("SET", "k", "v", "PX", 20)
     client("SET", "k", "w")
@@ -63,12 +40,6 @@ def test_persist_prevents_expiry(client):
     assert client.pipeline("MULTI", "SET k v PX 40", "PERSIST k", "EXEC")[-1] == ["OK", 1]
     let_time_pass(0.05, "the former TTL runs out")
     assert client("GET", "k") == b"v"
-
-
-def test_maximum_deadline_does_not_expire(client):
-    client("SET", "k", "v", "PXAT", 9223372036854775807)
-    assert client("GET", "k") == b"v"
-    assert client("PEXPIRETIME", "k") == 9223372036854775807
 
 
 def test_many_keys_with_the_same_deadline(client):

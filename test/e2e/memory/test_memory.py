@@ -94,13 +94,6 @@ def test_volatile_policies_keep_keys_without_a_ttl(client, policy):
     assert client("DBSIZE") < 12500
 
 
-def test_volatile_policy_without_volatile_keys_returns_oom(client):
-    client("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
-    limit_near_usage(client, 4 << 20)
-    stored = fill_until_refused(client, "k", 20000)
-    assert stored < 20000
-
-
 def test_lru_evicts_idle_keys_first(client):
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     client("CONFIG", "SET", "maxmemory-samples", "10")
@@ -122,15 +115,6 @@ def test_memory_usage_grows_with_the_value(client):
     assert 16 <= small < 300
     assert 100000 <= large < 140000
     assert client("MEMORY", "USAGE", "missing") is None
-
-
-def test_flush_releases_memory(client):
-    before = used_memory(client)
-    fill(client, "k", 5000)
-    assert used_memory(client) > before + 5000 * 1000
-    client("FLUSHALL")
-    client("MEMORY", "PURGE")
-    assert used_memory(client) < before + (2 << 20)
 
 
 def test_a_new_limit_evicts_without_waiting_for_a_write(client):

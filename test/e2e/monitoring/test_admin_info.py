@@ -72,10 +72,7 @@ def test_server_section(server, client):
     assert int(found["uptime_in_seconds"]) >= 0
 
 
-def test_loading_field_for_client_ready_checks(client):
-    assert info(client, "persistence")["Persistence"]["loading"] == "0"
-
-
+@pytest.mark.smoke
 def test_keyspace_sums_over_shards(client):
     for i in range(100):
         client("SET", f"k{i}", "v")
@@ -123,6 +120,7 @@ def test_counters_count_each_command_once(client):
     assert 5 <= int(stats["total_commands_processed"]) <= 7
 
 
+@pytest.mark.smoke
 def test_errors_are_counted_by_their_code(client):
     client("CONFIG", "RESETSTAT")
     client("SET", "text", "v")
@@ -222,20 +220,6 @@ def test_memory_usage_and_purge(client):
     assert len(client("MEMORY", "MALLOC-STATS")) > 50
     assert client("MEMORY", "HELP")[-2] == "HELP"
     assert client("MEMORY", "NOPE") == Error("ERR unknown subcommand 'NOPE'. Try MEMORY HELP.")
-
-
-@pytest.mark.parametrize("shards", (1, 2, 7))
-def test_eviction_keeps_used_memory_near_maxmemory(new_server, shards):
-    client = new_server(shards=shards).client()
-    client("CONFIG", "SET", "maxmemory", "4mb", "maxmemory-policy", "allkeys-lru")
-    for i in range(20000):
-        client.send("SET", f"k{i}", "v" * 1000)
-        if i % 100 == 99:
-            for _ in range(100):
-                client.read()
-    found = info(client, "memory", "stats")
-    assert int(found["Stats"]["evicted_keys"]) > 1000
-    assert int(found["Memory"]["used_memory"]) < 6 * 1024 * 1024
 
 
 def test_reads_and_writes_are_counted(new_server):

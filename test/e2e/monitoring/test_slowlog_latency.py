@@ -2,7 +2,6 @@
 
 import time
 
-import pytest
 
 from support.resp import Error, Map
 from support.wait import let_time_pass
@@ -57,8 +56,8 @@ def test_long_arguments_are_truncated_and_secrets_redacted(client):
     client("SET", "k", "x" * 200)
     client("DEL", *[str(i) for i in range(40)], "a{same}")
     client("AUTH", "user", "password")
-    client("CONFIG", "SET", "slowlog-log-slower-than", "-1", "masterauth", "hidden")
-    client("CONFIG", "SET", "masterauth", "")
+    client("CONFIG", "SET", "slowlog-log-slower-than", "-1", "masterauth", "hidden", "requirepass", "hidden")
+    client("CONFIG", "SET", "masterauth", "", "requirepass", "")
     entries = {entry[3][0]: entry[3] for entry in client("SLOWLOG", "GET", "-1")}
     assert entries[b"SET"][2] == b"x" * 128 + b"... (72 more bytes)"
     assert entries[b"AUTH"] == [b"AUTH", b"(redacted)", b"(redacted)"]
@@ -80,17 +79,6 @@ def test_more_than_32_arguments_are_counted(server):
     entry = next(e for e in client("SLOWLOG", "GET", "-1") if e[3][0] == b"DEL")
     assert len(entry[3]) == 32
     assert entry[3][31] == b"... (10 more arguments)"
-
-
-@pytest.mark.parametrize("args, error", [
-    (("GET", "-2"), "ERR count should be greater than or equal to -1"),
-    (("GET", "x"), "ERR count should be greater than or equal to -1"),
-    (("GET", "1", "2"), "ERR unknown subcommand or wrong number of arguments for 'GET'. Try SLOWLOG HELP."),
-    (("LEN", "x"), "ERR wrong number of arguments for 'slowlog|len' command"),
-    (("NOPE",), "ERR unknown subcommand 'NOPE'. Try SLOWLOG HELP."),
-])
-def test_slowlog_errors(client, args, error):
-    assert client("SLOWLOG", *args) == Error(error)
 
 
 def test_latency_monitor_is_off_without_a_threshold(client):

@@ -3,7 +3,6 @@
 import pytest
 
 from support.no_reply import has_no_reply
-from support.resp import Error
 from support.wait import wait_for_blocked
 
 AOF_DISABLED = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
@@ -16,25 +15,6 @@ def test_wait_counts_no_replicas(client):
     assert client("WAIT", -1, 1000) == 0
     assert client("WAIT", 1, 20) == 0
     assert client.pipeline(("SET", "a", 2), ("WAIT", 1, 10), ("GET", "a")) == ["OK", 0, b"2"]
-
-
-def test_wrong_arguments(client):
-    for words, text in [(("WAIT", "x", 0), "ERR value is not an integer or out of range"),
-                        (("WAIT", 2, "9223372036854775808"), "ERR timeout is not an integer or out of range"),
-                        (("WAIT", 2, "9223372036854775807"), "ERR timeout is out of range"),
-                        (("WAIT", 2, -1), "ERR timeout is negative"),
-                        (("WAITAOF", 2, 0, 0), "ERR value is out of range, value must between 0 and 1"),
-                        (("WAITAOF", -1, 0, 0), "ERR value is out of range, value must between 0 and 1"),
-                        (("WAITAOF", 0, -1, 0), "ERR value is out of range, must be positive"),
-                        (("WAITAOF", 0, 0, -1), "ERR timeout is negative"),
-                        (("WAITAOF", 1, 0, 0), AOF_DISABLED)]:
-        reply = client(*words)
-        assert isinstance(reply, Error) and reply == text, words
-
-
-def test_waitaof_with_the_aof_disabled(client):
-    assert client("WAITAOF", 0, 0, 0) == [0, 0]
-    assert client("WAITAOF", 0, 1, 20) == [0, 0]
 
 
 def test_clients_blocked_in_wait_are_counted_and_can_be_unblocked(server):

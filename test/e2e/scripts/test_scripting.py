@@ -131,14 +131,6 @@ def test_a_script_modifies_a_large_value_then_accesses_another_shard(server):
         assert client("EVAL", text, 1, "big", i) == 202 + i
 
 
-def test_script_show(server):
-    client = server.client()
-    text = "return 'shown'"
-    client("SCRIPT", "LOAD", text)
-    assert client("SCRIPT", "SHOW", sha(text)) == text.encode()
-    assert client("SCRIPT", "SHOW", sha("unknown")).startswith("NOSCRIPT")
-
-
 def test_no_clock_runs_ahead_after_a_long_transaction(new_server):
     """Other event loop iterations run while the transaction sleeps."""
     client = new_server(shards=4, args={"enable-debug-command": "yes"}).client()

@@ -13,6 +13,7 @@ def pairs(reply):
     return dict(reply) if isinstance(reply, Map) else dict(zip(reply[::2], reply[1::2]))
 
 
+@pytest.mark.smoke
 def test_get_matches_patterns(client):
     found = pairs(client("CONFIG", "GET", "maxmemory", "appendf*"))
     assert found[b"maxmemory"] == b"0"
@@ -35,6 +36,7 @@ def test_get_reflects_set(client):
     assert pairs(client("CONFIG", "GET", "maxmemory-samples")) == {b"maxmemory-samples": b"7"}
 
 
+@pytest.mark.smoke
 def test_set_is_atomic(client):
     reply = client("CONFIG", "SET", "maxmemory", "100mb", "maxmemory-samples", "many")
     assert reply == Error("ERR CONFIG SET failed (possibly related to argument 'maxmemory-samples') - "
@@ -82,7 +84,7 @@ def test_resetstat_sets_counters_to_zero(client):
     client("NOSUCHCOMMAND")
     assert client("CONFIG", "RESETSTAT") == "OK"
     info = client("INFO", "stats", "errorstats", "commandstats").decode()
-    assert "keyspace_misses:0\r\n" in info
+    assert "keyspace_misses:0\r\n" in info and "total_commands_processed:1\r\n" in info
     assert "errorstat_" not in info
     assert "cmdstat_get:" not in info
 
@@ -95,10 +97,7 @@ def test_rewrite_needs_a_file(client):
 def test_rewrite_updates_lines_in_place(new_server, tmp_path, shards):
     path = tmp_path / "basalt.conf"
     path.write_text("# mine\nmaxmemory 50mb\nhz 20\n")
-    server = new_server(shards=shards, start=False, args={})
-    plain = server.command
-    server.command = lambda: [plain()[0], str(path)] + plain()[1:]
-    server.start()
+    server = new_server(shards=shards, config_file=path)
     client = server.client()
     assert pairs(client("CONFIG", "GET", "maxmemory")) == {b"maxmemory": b"52428800"}
     assert client("CONFIG", "SET", "maxmemory", "60mb", "maxmemory-samples", "8") == "OK"

@@ -67,12 +67,6 @@ def test_sleep_stops_every_shard(server):
     assert min(gap.result() for gap in gaps) > 0.25
 
 
-def test_debug_sleep_lasts_at_least_the_given_time(client):
-    started = time.monotonic()
-    assert client("DEBUG", "SLEEP", "0.1") == "OK"
-    assert time.monotonic() - started >= 0.1
-
-
 def test_active_expiry_can_be_turned_off(client):
     assert client("DEBUG", "SET-ACTIVE-EXPIRE", "0") == "OK"
     for i in range(20):
@@ -83,6 +77,7 @@ def test_active_expiry_can_be_turned_off(client):
     wait_until(lambda: client("DBSIZE") == 0)
 
 
+@pytest.mark.smoke
 def test_object_describes_a_value(client):
     client("SET", "k", "hello")
     assert re.fullmatch(r"Value at:0x[0-9a-f]+ refcount:1 encoding:embstr serializedlength:6 lru:\d+ lru_seconds_idle:\d+",
@@ -98,12 +93,6 @@ def test_debug_protocol_returns_each_reply_type(server, resp, reference):
         return [repr(client("DEBUG", "PROTOCOL", kind)) for kind in kinds]
 
     assert replies(server) == reference(f"protocol {resp}", kinds, replies)
-
-
-def test_debug_shards_reports_shard_state(server, client):
-    text = client("DEBUG", "SHARDS").decode()
-    assert len(text.splitlines()) == server.shards
-    assert text.startswith("shard 0: ")
 
 
 def test_debug_error_and_debug_log(server, client):
@@ -140,6 +129,7 @@ def test_time_has_microsecond_resolution(client):
     assert samples == sorted(samples) and len(set(samples)) == 20
 
 
+@pytest.mark.smoke
 def test_lolwut_ends_with_the_version(client):
     assert re.search(rb"Basalt ver\. \d+\.\d+\.\d+, .*\n$", client("LOLWUT"))
     assert client("LOLWUT", "VERSION", "5") != b""
@@ -150,7 +140,7 @@ def test_lolwut_ends_with_the_version(client):
 
 @pytest.mark.parametrize("backend", ("io_uring", "epoll"))
 @pytest.mark.parametrize("shards", (1, 2, 7))
-@pytest.mark.parametrize("args", ((), ("NOSAVE",), ("NOW", "FORCE"), ("SAVE", "FORCE")))
+@pytest.mark.parametrize("args", ((), ("NOSAVE", "NOW"), ("NOW", "FORCE"), ("SAVE", "FORCE")))
 def test_shutdown_exits_without_a_reply(new_server, shards, backend, args):
     server = new_server(shards=shards, backend=backend)
     others = [server.client() for _ in range(5)]

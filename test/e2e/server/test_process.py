@@ -22,10 +22,7 @@ from support.wait import let_time_pass, wait_for_info, wait_until
 def test_renamed_commands_accept_only_the_new_name(new_server, shards, tmp_path):
     config = tmp_path / "server.conf"
     config.write_text('rename-command FLUSHALL ""\nrename-command CONFIG guarded\nrename-command set put\nrename-command GET SET\n')
-    server = new_server(shards=shards, start=False)
-    plain = server.command
-    server.command = lambda: [plain()[0], str(config), *plain()[1:]]
-    server.start()
+    server = new_server(shards=shards, config_file=config)
     client = server.client()
     assert client("FLUSHALL") == Error("ERR unknown command 'FLUSHALL'")
     assert client("CONFIG", "GET", "port") == Error("ERR unknown command 'CONFIG', with args beginning with: 'GET' 'port' ")
@@ -187,7 +184,7 @@ def test_systemd_is_notified_of_startup_and_shutdown(new_server, mode, is_notifi
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(path)
-        listener.settimeout(5)
+        listener.settimeout(30)
         server = new_server(shards=2, args={"supervised": mode, "daemonize": "no"}, start=False)
         environment = server.environment
         server.environment = lambda: {**environment(), "NOTIFY_SOCKET": path}

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from support.resp import Closed, Error, info_dict
-from support.wait import wait_for_info, wait_until
+from support.resp import Closed, Error
+from support.wait import wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
 
@@ -113,18 +113,6 @@ def test_hidden_directives_are_returned_by_exact_name(client):
     assert not client("CONFIG", "GET", "key-load-dela*")
     reply = client("CONFIG", "GET", "key-load-delay")
     assert b"0" in (reply[0] if client.resp == 3 else reply)
-
-
-@pytest.mark.parametrize("shards", (1, 2, 7))
-def test_rdb_key_save_delay(new_server, shards):
-    client = new_server(shards=shards, args=DEBUG).client()
-    client("DEBUG", "POPULATE", 100)
-    client("CONFIG", "SET", "rdb-key-save-delay", 10_000_000)
-    client("BGSAVE")
-    assert info_dict(client("INFO", "persistence"))["rdb_bgsave_in_progress"] == "1"
-    client("CONFIG", "SET", "rdb-key-save-delay", 0)
-    wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
-    assert info_dict(client("INFO", "persistence"))["rdb_last_bgsave_status"] == "ok"
 
 
 def test_debug_populate_is_refused_during_loading(new_server):

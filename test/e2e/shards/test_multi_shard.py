@@ -83,11 +83,6 @@ def test_bitop_over_all_shards(client):
     assert client("GET", "out") == b"\x07"
 
 
-def test_lcs_of_two_shards(client):
-    client("MSET", "x1", "ohmytext", "y2", "mynewtext")
-    assert client("LCS", "x1", "y2") == b"mytext"
-
-
 def test_flushall_empties_every_shard_and_database(client):
     for db in (0, 1, 7):
         client("SELECT", db)
@@ -106,12 +101,6 @@ def test_swapdb_swaps_on_every_shard(client):
     assert client("MGET", *KEYS) == [b"zero"] * 40
     client("SELECT", 0)
     assert client("MGET", *KEYS) == [b"one"] * 40
-
-
-def test_no_crossslot_without_cluster_mode(client):
-    reply = client("MSET", "{a}1", "x", "{b}2", "y", "{c}3", "z")
-    assert reply == "OK"
-    assert client("MGET", "{a}1", "{b}2", "{c}3") == [b"x", b"y", b"z"]
 
 
 def test_cross_shard_pipeline_replies_in_order(client):

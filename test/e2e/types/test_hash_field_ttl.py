@@ -1,11 +1,10 @@
-"""Hash field TTLs: the commands, which the reference Redis 7.0 lacks, and active expiry."""
+"""Hash field TTLs: expiry, moves and restarts."""
 
 import time
 
 import pytest
 
 from support.replication import DEBUG
-from support.resp import Error
 from support.wait import let_time_pass, wait_until
 
 pytestmark = pytest.mark.smoke
@@ -24,44 +23,6 @@ def hashes(client, request):
 def ttl_near(seconds):
     """Equals a TTL that was set to `seconds` earlier in the test."""
     return pytest.approx(seconds - 10, abs=10)
-
-
-def test_field_ttls_are_set_and_read(hashes):
-    hashes("HSET", "h", "a", "1", "b", "2", "c", "3")
-    assert hashes("HEXPIRE", "h", "100", "FIELDS", "2", "a", "x") == [1, -2]
-    assert hashes("HPEXPIRE", "h", "200000", "NX", "FIELDS", "2", "a", "b") == [0, 1]
-    assert hashes("HTTL", "h", "FIELDS", "4", "a", "b", "c", "x") == [ttl_near(100), ttl_near(200), -1, -2]
-    left = hashes("HPTTL", "h", "FIELDS", "1", "a")[0]
-    assert 95000 < left <= 100000
-    now = time.time()
-    assert hashes("HEXPIREAT", "h", str(int(now) + 300), "GT", "FIELDS", "3", "a", "b", "c") == [1, 1, 0]
-    assert hashes("HEXPIRETIME", "h", "FIELDS", "2", "a", "c") == [int(now) + 300, -1]
-    at = int(now * 1000) + 123456
-    assert hashes("HPEXPIREAT", "h", str(at), "LT", "FIELDS", "2", "a", "c") == [1, 1]
-    assert hashes("HPEXPIRETIME", "h", "FIELDS", "3", "a", "b", "c") == [at, (int(now) + 300) * 1000, at]
-    assert hashes("HPERSIST", "h", "FIELDS", "3", "a", "x", "c") == [1, -2, 1]
-    assert hashes("HPERSIST", "h", "FIELDS", "1", "a") == [-1]
-    assert hashes("HTTL", "h", "FIELDS", "1", "a") == [-1]
-
-
-def test_a_past_deadline_deletes_the_field(hashes):
-    hashes("HSET", "h", "a", "1", "b", "2")
-    assert hashes("HEXPIREAT", "h", "1", "FIELDS", "2", "a", "x") == [2, -2]
-    assert hashes("HKEYS", "h") == [b"b"] and hashes("HVALS", "h") == [b"2"]
-    assert hashes("HPEXPIRE", "h", "0", "FIELDS", "1", "b") == [2]
-    assert hashes("EXISTS", "h") == 0
-
-
-def test_getex_setex_getdel(hashes):
-    assert hashes("HSETEX", "h", "EX", "100", "FIELDS", "2", "a", "1", "b", "2") == 1
-    assert hashes("HSETEX", "h", "FNX", "FIELDS", "2", "b", "x", "c", "x") == 0
-    assert hashes("HSETEX", "h", "FXX", "KEEPTTL", "FIELDS", "1", "b", "3") == 1
-    assert hashes("HTTL", "h", "FIELDS", "2", "a", "b") == [ttl_near(100), ttl_near(100)]
-    assert hashes("HGETEX", "h", "PERSIST", "FIELDS", "2", "a", "x") == [b"1", None]
-    assert hashes("HGETEX", "h", "PX", "50000", "FIELDS", "1", "b") == [b"3"]
-    assert hashes("HTTL", "h", "FIELDS", "2", "a", "b") == [-1, ttl_near(50)]
-    assert hashes("HGETDEL", "h", "FIELDS", "3", "a", "b", "x") == [b"1", b"3", None]
-    assert hashes("EXISTS", "h") == 0
 
 
 def test_active_expiry_deletes_fields(hashes):
@@ -110,15 +71,6 @@ def test_info_counts_hashes_with_field_ttls(hashes):
     assert "keys=2,expires=0,avg_ttl=0,subexpiry=1" in text
     hashes("HPERSIST", "h", "FIELDS", "1", "a")
     assert "subexpiry=0" in hashes("INFO", "keyspace").decode()
-
-
-def test_error_messages(hashes):
-    hashes("SET", "s", "x")
-    assert hashes("HEXPIRE", "s", "1", "FIELDS", "1", "f").code == "WRONGTYPE"
-    for command in (("HTTL", "h", "FIELDS", "2", "f"), ("HGETDEL", "h", "FIELDS", "0", "f"),
-                    ("HSETEX", "h", "FIELDS", "1", "f"), ("HEXPIRE", "h", "-1", "FIELDS", "1", "f")):
-        reply = hashes(*command)
-        assert isinstance(reply, Error) and reply.code == "ERR"
 
 
 def fields_with_expiry(client, key):

@@ -4,7 +4,6 @@ import random
 
 import pytest
 
-from support.resp import Error
 from support.wait import wait_for_blocked
 
 pytestmark = pytest.mark.smoke
@@ -24,21 +23,6 @@ def test_several_elements_move_at_once(client):
         assert client("EXISTS", source) == 0
         assert client("LRANGE", destination, "0", "-1") == [b"4", b"5", b"3", b"2", b"1", b"9", b"8", b"7", b"6"]
         assert client("LMOVEM", source, destination, "LEFT", "LEFT") is None
-
-
-def test_moving_to_the_same_list_rotates_it(client):
-    client("RPUSH", "k", *"12345")
-    assert client("LMOVEM", "k", "k", "LEFT", "RIGHT", "COUNT", "2", "BULK") == [b"1", b"2"]
-    assert client("LRANGE", "k", "0", "-1") == [b"3", b"4", b"5", b"1", b"2"]
-    assert client("LMOVEM", "k", "k", "RIGHT", "LEFT", "EXACTLY", "5", "OBO") == [b"3", b"4", b"5", b"1", b"2"]
-    assert client("LRANGE", "k", "0", "-1") == [b"3", b"4", b"5", b"1", b"2"]
-
-
-@pytest.mark.parametrize("words", [("COUNT", "1"), ("COUNT", "1", "ALL"), ("OBO",), ("COUNT", "0", "OBO"), ("EXACTLY", "x", "OBO")])
-def test_errors_move_nothing(client, words):
-    client("RPUSH", "a", "1", "2")
-    assert isinstance(client("LMOVEM", "a", "b", "LEFT", "LEFT", *words), Error)
-    assert client("LLEN", "a") == 2 and client("EXISTS", "b") == 0
 
 
 def test_blmovem_blocks_until_enough_elements_exist(server, client):

@@ -1,11 +1,9 @@
 """Cross-shard SORT is atomic, including the keys of BY and GET patterns, and preserves pipeline order."""
 
-import threading
 
 import pytest
 
 from support.resp import Error, encode
-from support.wait import wait_for_info
 
 pytestmark = pytest.mark.smoke
 
@@ -69,22 +67,3 @@ def test_sort_store_is_persisted(new_server, shards, fsync):
     client = server.client()
     for i in range(10):
         assert client("LRANGE", f"to_{i}", 0, -1) == [b"%d" % e for e in reversed(ELEMENTS)]
-
-
-@pytest.mark.parametrize("shards", [1, 2, 7])
-def test_sort_store_serves_a_blocked_client(new_server, shards):
-    server = new_server(shards=shards)
-    client = server.client()
-    client("RPUSH", "list", 3, 1, 2)
-    client("MSET", "w_1", 30, "w_2", 20, "w_3", 10)
-    for options in ([], ["BY", "w_*"], ["BY", "w_*", "GET", "w_*"]):
-        blocked_client = server.client()
-        reply = []
-        thread = threading.Thread(target=lambda blocked_client=blocked_client, reply=reply: reply.append(blocked_client("BLPOP", "to", 0)))
-        thread.start()
-        wait_for_info(client, "clients", "blocked_clients", 1)
-        assert client("SORT", "list", *options, "STORE", "to") == 3
-        thread.join()
-        assert reply[0][0] == b"to"
-        assert client("LLEN", "to") == 2
-        client("DEL", "to")

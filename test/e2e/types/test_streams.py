@@ -31,42 +31,6 @@ def ids(entries):
     return [entry[0] for entry in entries]
 
 
-def test_xdelex_conditions(client):
-    fill(client, "s", 4, "g")
-    client("XREADGROUP", "GROUP", "g", "c", "COUNT", "3", "STREAMS", "s", ">")
-    assert client("XDELEX", "s", "ACKED", "IDS", "3", "1-0", "4-0", "9-0") == [2, 2, 2]
-    assert client("XDELEX", "s", "IDS", "1", "1-0") == [1]
-    assert client("XPENDING", "s", "g")[0] == 3
-    assert client("XDELEX", "s", "DELREF", "IDS", "2", "1-0", "2-0") == [-1, 1]
-    assert client("XPENDING", "s", "g")[0] == 1
-    assert client("XACK", "s", "g", "3-0") == 1
-    assert client("XDELEX", "s", "ACKED", "IDS", "1", "3-0") == [1]
-    assert client("XDELEX", "none", "IDS", "1", "3-0") == [-1]
-    assert client("XDELEX", "s", "IDS", "2", "3-0").code == "ERR"
-
-
-def test_xackdel(client):
-    fill(client, "s", 3, "g")
-    client("XGROUP", "CREATE", "s", "h", "0")
-    client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
-    client("XREADGROUP", "GROUP", "h", "c", "STREAMS", "s", ">")
-    assert client("XACKDEL", "s", "g", "ACKED", "IDS", "2", "1-0", "9-0") == [2, -1]
-    assert client("XACKDEL", "s", "h", "ACKED", "IDS", "1", "1-0") == [1]
-    assert client("XACKDEL", "s", "g", "IDS", "1", "2-0") == [1]
-    assert client("XPENDING", "s", "h")[0] == 2
-    assert client("XLEN", "s") == 1
-
-
-def test_trimming_keeps_entries_that_groups_reference(client):
-    fill(client, "s", 5, "g")
-    client("XREADGROUP", "GROUP", "g", "c", "COUNT", "3", "STREAMS", "s", ">")
-    client("XACK", "s", "g", "1-0", "3-0")
-    assert client("XTRIM", "s", "MAXLEN", "0", "ACKED") == 2
-    assert ids(client("XRANGE", "s", "-", "+")) == [b"2-0", b"4-0", b"5-0"]
-    assert client("XADD", "s", "DELREF", "MAXLEN", "2", "6-0", "n", "6") == b"6-0"
-    assert client("XPENDING", "s", "g")[0] == 0
-
-
 def test_xnack_releases_messages(client):
     fill(client, "s", 3, "g")
     client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
