@@ -37,6 +37,9 @@ struct server_redirect {
 struct server_unpropagated {
     atomic_bool has_writes;                          /* there has been such a write */
     _Atomic uint64_t slots[KEYHASH_SLOT_COUNT / 64]; /* one bit for the slot of each key that was written */
+    /* A script has written under redis.REPL_AOF since the snapshot of a backup began, which clears this. It is set
+     * after the write, when the script has its keys and so can no longer be overtaken by that snapshot. */
+    atomic_bool has_aof_only_write;
 };
 
 /* The state of each layer of shards/replication. It belongs to the holder of shard 0's baton. */
@@ -130,6 +133,12 @@ static inline void server_note_unpropagated_write(struct server *server, unsigne
         atomic_store(&server->unpropagated.has_writes, true);
     if (!(atomic_load(&server->unpropagated.slots[slot / 64]) >> slot % 64 & 1))
         atomic_fetch_or(&server->unpropagated.slots[slot / 64], UINT64_C(1) << slot % 64);
+}
+
+/* Any thread. Writes the shared flag only if it is clear. */
+static inline void server_note_aof_only_write(struct server *server) {
+    if (!atomic_load(&server->unpropagated.has_aof_only_write))
+        atomic_store(&server->unpropagated.has_aof_only_write, true);
 }
 
 static inline struct shard_set server_all_shards(const struct server *server) {

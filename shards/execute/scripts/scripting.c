@@ -223,6 +223,8 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     run->x->omitted_sinks = run->repl ^ EFFECT_SINK_ALL;
     bool has_run = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
+    if (UNLIKELY(run->repl == EFFECT_SINK_AOF) && has_run && (command->flags & CMD_WRITE))
+        server_note_aof_only_write(shard->server);
     if (UNLIKELY(reply->refs != NULL))
         scripting_replace_gap(shard, &call, reply);
     if (UNLIKELY(script_busy_is_due(shard))) {

@@ -12,8 +12,8 @@
  * START or CLEANUP deletes the incomplete files. A restart keeps a sealed backup, but the state is idle again:
  * CLEANUP still deletes it, unless a file or dbfilename has changed, and backup-sealed-ttl does not.
  *
- * LIST names the snapshot from the state `incrementing` on, so it can be copied before the seal. A backup lacks the
- * writes of a script that has called redis.set_repl(redis.REPL_AOF). While its snapshot is written, a slow disk
+ * LIST names the snapshot from the state `incrementing` on, so it can be copied before the seal. A backup fails at a
+ * script's write under redis.REPL_AOF, which is not in the stream. While its snapshot is written, a slow disk
  * affects clients as during BGSAVE. A shutdown gives up a step that has run for 2 seconds, and then saves the
  * server's data as usual.
  *

@@ -168,6 +168,9 @@ const char *repl_export_find_fault(const struct shard *shard, const struct repl_
         return "the replication stream has ended";
     if (source->is_file && !repl_backlog_is_compatible(&history->backlog, source->offset, source->level))
         return "the primary's stream cannot be passed on";
+    if (source->is_file && source->snapshot_round != 0 &&
+        atomic_load(&shard->server->unpropagated.has_aof_only_write))
+        return "a script has written under redis.REPL_AOF, which the backup would lack; use BGSAVE";
     if (fault == ERR_LIMIT)
         return snapshot_explain_limit(shard);
     if (limit_bytes(shard) != 0 && unread_bytes > 0 && (size_t)unread_bytes > limit_bytes(shard))
@@ -195,6 +198,7 @@ void repl_export__start(struct shard *shard, bool is_applying) {
         server->repl.history->offset_hold = is_applying ? REPL_OFFSET_DRAINING : REPL_OFFSET_HELD;
         if (is_applying)
             return;
+        atomic_store(&server->unpropagated.has_aof_only_write, false);
         begin_export_round(shard, source);
         snapshot_begin(shard, &source->pipe.snapshot);
     }

@@ -182,6 +182,19 @@ def test_a_failover_continues_a_backup_and_a_full_sync_ends_it(new_server, tmp_p
     assert second("CONFIG", "SET", "replica-read-only", "no") == "OK" and is_error(second("BACKUP", "START"), "replica-read-only")
 
 
+@pytest.mark.parametrize("declared", [0, 1])
+def test_a_write_for_the_aof_alone_fails_the_backup_that_would_lack_it(new_server, tmp_path, declared):
+    client = new_server().client()
+    write = ("EVAL", "redis.set_repl(redis.REPL_AOF) return redis.call('INCR', 'n')", declared, "n")
+    start(client)
+    assert client(*write) == 1
+    assert isinstance(client("BACKUP", "SEAL"), Error) and "redis.REPL_AOF" in str(wait_for_state(client, "failed"))
+    assert client("BACKUP", "CLEANUP") == "OK"
+    start(client)
+    assert client("EVAL", "redis.set_repl(redis.REPL_AOF) return redis.call('GET', 'n')", 0) == b"1"
+    assert new_server(args=seal(client, tmp_path / "copy")).client()("GET", "n") == b"1"
+
+
 def test_a_backup_waits_for_another_snapshot_and_survives_a_flush(new_server, tmp_path):
     client = (server := new_server(shards=2, args={"rdb-key-save-delay": 60_000_000})).client()
     data_types.run(client, [("MSET", *range(200)), ("FT.CREATE", "index", "SCHEMA", "t", "TEXT"), ("BGSAVE",), ("BACKUP", "START")])
