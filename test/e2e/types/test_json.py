@@ -7,6 +7,8 @@ from contextlib import closing
 from pathlib import Path
 
 
+import pytest
+
 from support.cluster import create_cluster
 from support.counts import rollback_count
 from support.fake_primary import FakePrimary
