@@ -6,7 +6,6 @@ import struct
 from contextlib import closing
 from pathlib import Path
 
-
 import pytest
 
 from support.cluster import create_cluster
