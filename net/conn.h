@@ -73,6 +73,8 @@ struct conn_pipeline {
     /* The host's fields, initially zero. */
     bool is_rest;        /* this is a later part of a long or slow pipeline */
     bool may_spread;     /* the pipeline is short, and may need another shard from the current window on */
+    bool has_kept_place; /* a long command has been routed without a wait */
+    bool is_retracted;   /* the host has taken back all its commands, and refuses the next one */
     int64_t excess_work; /* how slow the pipeline has been (shards/runtime/turn.h) */
 };
 

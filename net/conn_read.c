@@ -187,7 +187,7 @@ ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at
         if (accepted == 0) {
             conn->is_blocked = true; /* I2 */
             conn_restart_parser(conn);
-            return from;
+            return w->pipeline->is_retracted ? 0 : from;
         }
         i += accepted;
         from = w->requests[i - 1].end;

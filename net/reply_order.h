@@ -75,6 +75,11 @@ static inline bool reply_order_is_filled(const struct reply_order *ro, uint64_t 
     return ro->ring[position & (ro->cap - 1)].is_filled;
 }
 
+/* True if the reply in this outstanding position will be dropped. */
+static inline bool reply_order_is_muted(const struct reply_order *ro, uint64_t position) {
+    return ro->ring[position & (ro->cap - 1)].is_muted;
+}
+
 /* Slow path of reply_order_open. */
 void reply_order_grow(struct reply_order *ro);
 

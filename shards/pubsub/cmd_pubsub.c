@@ -47,14 +47,22 @@ static void reply_change(struct resp_out *out, const char *word, struct bytes na
     resp_int(out, left);
 }
 
-static enum topic_kind subscribe_kind(const struct command *command) {
+enum topic_kind pubsub_topic_kind(const struct command *command) {
     if (command_has(command, TRAIT_SHARD_CHANNELS))
         return TOPIC_SHARD_CHANNELS;
-    return command->id == COMMAND_PSUBSCRIBE ? TOPIC_PATTERNS : TOPIC_CHANNELS;
+    return command->id == COMMAND_PSUBSCRIBE || command->id == COMMAND_PUNSUBSCRIBE ? TOPIC_PATTERNS
+                                                                                    : TOPIC_CHANNELS;
+}
+
+unsigned pubsub_find_left_kinds(const struct command *command, int argc) {
+    if (command->id == COMMAND_RESET)
+        return 1U << TOPIC_CHANNELS | 1U << TOPIC_PATTERNS;
+    bool is_leaving = command->id == COMMAND_UNSUBSCRIBE || command->id == COMMAND_PUNSUBSCRIBE;
+    return is_leaving && argc == 1 ? 1U << pubsub_topic_kind(command) : 0;
 }
 
 static void subscribe_all(struct shard *shard, const struct request *r, struct resp_out *out) {
-    enum topic_kind kind = subscribe_kind(r->command);
+    enum topic_kind kind = pubsub_topic_kind(r->command);
     struct conn *conn = r->to.conn;
     for (int i = 1; i < r->argc; i++) {
         if (!conn->close_asap) /* a closing connection was already cleaned up */
@@ -65,7 +73,7 @@ static void subscribe_all(struct shard *shard, const struct request *r, struct r
 
 static void unpin_all(struct shard *shard, const struct request *r) {
     for (int i = 1; i < r->argc; i++)
-        pubsub_unpin(shard, subscribe_kind(r->command), r->argv[i]);
+        pubsub_unpin(shard, pubsub_topic_kind(r->command), r->argv[i]);
 }
 
 /* Completes a deferred SUBSCRIBE, now that all shards know of its topics. */
@@ -116,12 +124,12 @@ static void announce(struct shard *shard) {
 static void subscribe(struct exec *x) {
     struct shard *shard = x->host;
     bool is_announced = true;
-    if (shard->server->shard_count == 1 || x->is_nested) {
+    if (shard->server->shard_count == 1 || shard->pubsub->is_still || x->is_nested) {
         subscribe_all(shard, shard->run->request, x->out);
         return;
     }
     for (int i = 1; i < x->argc; i++)
-        is_announced &= pubsub_pin(shard, subscribe_kind(x->command), x->argv[i]);
+        is_announced &= pubsub_pin(shard, pubsub_topic_kind(x->command), x->argv[i]);
     if (is_announced) {
         subscribe_all(shard, shard->run->request, x->out);
         unpin_all(shard, shard->run->request);

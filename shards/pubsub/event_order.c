@@ -213,17 +213,12 @@ static void event_leave_chain(struct shard *shard, struct event_order_item *item
         event_take_due(shard, event_find_writer(shard->event_order, next->rank.cause.conn_id), due);
 }
 
-static void event_on_answer(struct shard *shard, struct message *message) {
+/* Delivers the events in `due`, and those that were waiting for them. */
+static void event_deliver_due(struct shard *shard, struct link *due) {
     struct event_order *order = shard->event_order;
-    struct event_writer *writer = CONTAINER_OF(message, struct event_writer, question.message);
-    struct link due;
-    link_init_head(&due);
-    writer->is_asking = false;
-    writer->settled = MAX_OF(writer->settled, writer->question.watch.position);
-    event_take_due(shard, writer, &due);
-    while (!link_is_empty(&due)) {
-        struct event_order_item *item = LINK_POP(struct event_order_item, &due, link);
-        event_leave_chain(shard, item, &due);
+    while (!link_is_empty(due)) {
+        struct event_order_item *item = LINK_POP(struct event_order_item, due, link);
+        event_leave_chain(shard, item, due);
         item->deliver(shard, item);
     }
     if (order->writers.count != 0)
@@ -231,6 +226,30 @@ static void event_on_answer(struct shard *shard, struct message *message) {
     dcheck(order->keys.count == 0); /* I1: no circle */
     hashtable_deinit(&order->writers);
     hashtable_deinit(&order->keys);
+}
+
+static void event_on_answer(struct shard *shard, struct message *message) {
+    struct event_writer *writer = CONTAINER_OF(message, struct event_writer, question.message);
+    struct link due;
+    link_init_head(&due);
+    writer->is_asking = false;
+    writer->settled = MAX_OF(writer->settled, writer->question.watch.position);
+    event_take_due(shard, writer, &due);
+    event_deliver_due(shard, &due);
+}
+
+void event_order_flush(struct shard *shard) {
+    const struct hashtable *writers = &shard->event_order->writers;
+    struct link due;
+    link_init_head(&due);
+    for (struct hashtable_node *node = hashtable_first(writers); node; node = hashtable_next(writers, node)) {
+        struct event_writer *writer = CONTAINER_OF(node, struct event_writer, node);
+        for (size_t i = writer->first; i < writer->queue.count; i++)
+            writer->settled = MAX_OF(writer->settled, writer->queue.items[i]->rank.cause.position);
+        if (writer->is_asking) /* so it is not freed; the first event of any other waits for its key (I2) */
+            event_take_due(shard, writer, &due);
+    }
+    event_deliver_due(shard, &due);
 }
 
 static void event_join_chain(struct event_order *order, struct event_order_item *item) {

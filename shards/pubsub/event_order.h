@@ -69,6 +69,9 @@ void event_order_release(struct shard *shard, struct event_hold *hold);
 /* At shutdown: runs the event loop until no event is queued. */
 void event_order_drain(struct shard *shard);
 
+/* Delivers all queued events without waiting for answers. The events of all commands so far must have arrived. */
+void event_order_flush(struct shard *shard);
+
 /* True if some client may receive keyspace events. */
 bool event_order_is_observed(const struct shard *shard);
 

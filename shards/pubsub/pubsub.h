@@ -48,6 +48,8 @@ struct pubsub {
     /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
     struct link announcing;
     struct link unannounced;
+    bool
+        is_still; /* no message is under way, and none is routed, so a new topic needs no announcement (solo.h) */
     /* A transaction has locked this shard's subscribers, so changes of subscriptions wait (publish_txn.h). */
     bool is_counted;
     struct link waiting_changes;       /* holds `announced` and `view_changed` while they wait */
@@ -90,6 +92,12 @@ void pubsub_unsubscribe_all(struct conn *conn);
 /* In cluster mode, ends the subscriptions to shard channels whose slot has a new owner or is no longer on this node,
  * and sends `sunsubscribe` to the clients. */
 void pubsub_drop_foreign_channels(struct shard *shard);
+
+/* The kind of topic that a command of the SUBSCRIBE family names. */
+enum topic_kind pubsub_topic_kind(const struct command *command);
+
+/* Returns the bit 1 << TOPIC_CHANNELS if the command leaves all its channels, and likewise for patterns. */
+unsigned pubsub_find_left_kinds(const struct command *command, int argc);
 
 /* The kind of channel that PUBLISH or SPUBLISH addresses. */
 static inline enum topic_kind pubsub_kind(const struct command *command) {

@@ -72,6 +72,10 @@ static bool may_get_events(enum topic_kind kind, struct bytes indexed) {
     return may_match && (kind == TOPIC_CHANNELS || kind == TOPIC_PATTERNS);
 }
 
+bool subscriber_index_is_event_topic(enum topic_kind kind, struct bytes name) {
+    return may_get_events(kind, indexed_name(kind, name));
+}
+
 static void flip(struct subscriber_index *index, size_t row, unsigned shard) {
     size_t bit = row * index->row_bits + shard;
     atomic_fetch_xor_explicit(&index->words[bit / 64], UINT64_C(1) << bit % 64,

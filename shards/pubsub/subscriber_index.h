@@ -44,6 +44,9 @@ void subscriber_index_remove(struct subscriber_index *index, enum topic_kind kin
 unsigned subscriber_index_find(const struct subscriber_index *index, enum topic_kind kind, struct bytes name,
                                struct shard_set *shards_out);
 
+/* True if a keyspace event may be published to the channel, or match the pattern. */
+bool subscriber_index_is_event_topic(enum topic_kind kind, struct bytes name);
+
 /* False if no topic can get keyspace events, as those of sentinels and most applications cannot. */
 static inline bool subscriber_index_has_event_topics(const struct subscriber_index *index) {
     return atomic_load(&index->event_topic_count) != 0;

@@ -212,6 +212,39 @@ void outbox_add_callback(struct shard *shard, unsigned to, struct callback *call
     outbox_note_part(&shard->outbox, to, flags & REQUEST_MAY_WRITE);
 }
 
+/* Returns the index from which on the batch has only commands that can be taken back, from `position` on. */
+static uint32_t outbox_find_retractable(const struct batch *batch, const struct conn *conn,
+                                        uint64_t position) {
+    uint32_t first = batch->count;
+    for (; first != 0; first--) {
+        const struct batch_item *item = &batch->items[first - 1];
+        if (item->kind != BATCH_COMMAND || item->to.conn != conn || item->to.fanout != NULL ||
+            item->to.position < position ||
+            (item->flags & ~(REQUEST_NO_TOUCH | REQUEST_IS_TIMED | REQUEST_IS_PIPELINED)) ||
+            !command_has(command_get(item->command), TRAIT_CONSTANT_COST))
+            break;
+    }
+    return first;
+}
+
+/* The items stay, so that their arguments, timings and chains need no repair. */
+bool outbox_try_retract(struct shard *shard, struct conn *conn, uint64_t count) {
+    struct outbox *outbox = &shard->outbox;
+    uint64_t position = conn->order.next - count, found = 0;
+    SHARD_SET_FOR_EACH (to, &outbox->filled)
+        found += outbox->to[to]->count - outbox_find_retractable(outbox->to[to], conn, position);
+    if (found != count || reply_order_is_muted(&conn->order, position))
+        return false;
+    SHARD_SET_FOR_EACH (to, &outbox->filled) {
+        struct batch *batch = outbox->to[to];
+        for (uint32_t i = outbox_find_retractable(batch, conn, position); i < batch->count; i++)
+            batch->items[i].kind = BATCH_REFUSED;
+    }
+    conn->order.next = position;
+    conn->in_flight -= (unsigned)count;
+    return true;
+}
+
 static int64_t outbox_now_ns(const struct shard *shard) {
     return shard->outbox.is_timestamping ? io_fresh_ns(shard->io) : 0;
 }

@@ -95,6 +95,10 @@ bool outbox_chain(struct shard *shard, struct conn *conn, uint64_t position, uns
  * call it themselves. */
 void outbox_chain_txn(struct shard *shard, const struct request *request, unsigned to);
 
+/* Takes back the requests of the connection's last `count` reply positions, and closes those. Returns false, and does
+ * nothing, unless they are all whole commands with TRAIT_CONSTANT_COST at the ends of this iteration's batches. */
+bool outbox_try_retract(struct shard *shard, struct conn *conn, uint64_t count);
+
 /* Marks the batch for shard `to` as part of an ordered multicast. */
 static inline void outbox_order(struct outbox *outbox, unsigned to) {
     shard_set_add(&outbox->ordered, to);

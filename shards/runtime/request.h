@@ -40,8 +40,10 @@ enum request_flag {
     /* Later commands wait for the request, because it may need keys that it does not name (exec_reach). */
     REQUEST_MAY_RETRY = 1 << 8,
     REQUEST_HOLDS_CLIENTS = 1 << 9, /* the request changes admission or routing; see txn_global.h */
-    REQUEST_IS_STREAMED = 1 << 10,  /* sets exec.is_streamed */
-    REQUEST_IS_REPEATED = 1 << 11,  /* a write step after the first (route_write_steps.h) */
+    /* Only with TRAIT_WAITS_UNORDERED, which excludes the previous flag: it waits in order after all (lock_wait.h). */
+    REQUEST_KEEPS_PLACE = REQUEST_HOLDS_CLIENTS,
+    REQUEST_IS_STREAMED = 1 << 10, /* sets exec.is_streamed */
+    REQUEST_IS_REPEATED = 1 << 11, /* a write step after the first (route_write_steps.h) */
     REQUEST_LEAVES_READY =
         1 << 12, /* clients with several keys are left to a serving transaction (txn_serve.h) */
     REQUEST_IS_UNCOUNTED = 1 << 13, /* no client has sent this EXEC, so it is no call (txn_pipeline.h) */

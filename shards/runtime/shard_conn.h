@@ -31,7 +31,9 @@ struct shard_conn_stretch {
         last_offset;       /* the input offsets after its first and last command; 0: there is none */
     bool has_few_commands; /* the pipeline is exempt from being cut (I7 of turn.h) */
     bool is_last_late;     /* the last command has its place only when it has run */
-    bool needs_solo;       /* it has failed to run as a transaction */
+    bool
+        needs_only_wait; /* it has one place anyway, once the connection's earlier commands have been answered */
+    bool needs_solo;     /* it has failed to run as a transaction */
 };
 
 /* What the router remembers of a connection's earlier commands, so that later ones do not overtake them
@@ -41,6 +43,7 @@ struct shard_conn_route {
     int destination;         /* the shard that the commands of `iteration` went to */
     uint16_t last_writer;    /* a shard that the last write went to */
     bool looks_ahead;        /* short pipelines are always looked through (route_stretch.h) */
+    bool has_retracted;      /* one has been taken back for that */
     uint16_t later_kinds;    /* what was found in their later windows (prefetch.h) */
     uint64_t searched_bytes; /* the input offset up to which that has been done */
     struct shard_conn_stretch stretch;

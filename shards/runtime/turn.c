@@ -41,7 +41,13 @@ enum {
     SLOW_PIPELINE_SLICES = 3,
     OVERLONG_PIPELINE_SLICES = 1000, /* I7 */
     OVERRUN_SLICES = 4,              /* see has_overrun */
+    DOUBTFUL_US = 50, /* a longer duration is checked against the CPU clock, which takes a system call */
 };
+
+/* The thread's last reading of its CPU clock. It is not the shard's, because a visitor times commands too. */
+static thread_local struct cpu_mark {
+    int64_t wall_ns, cpu_ns;
+} cpu_mark;
 
 void turn_init(struct shard *shard) {
     const struct server *server = shard->server;
@@ -80,6 +86,23 @@ bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_
 int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks) {
     double fitting = (double)amount * (double)slice_work(shard) / (double)(work_of(&shard->turns, ticks) + 1);
     return (int64_t)MIN_OF(fitting, (double)INT32_MAX);
+}
+
+void turn_mark_cpu(void) {
+    cpu_mark = (struct cpu_mark){io_clock_ns(CLOCK_MONOTONIC), io_clock_ns(CLOCK_THREAD_CPUTIME_ID)};
+}
+
+uint64_t turn_own_ticks(const struct shard *shard, uint64_t ticks) {
+    double ticks_per_ns = shard->server->ticks_per_us / NS_PER_US;
+    if (LIKELY((double)ticks < DOUBTFUL_US * shard->server->ticks_per_us))
+        return ticks;
+    struct cpu_mark before = cpu_mark;
+    turn_mark_cpu();
+    double used = (double)(cpu_mark.cpu_ns - before.cpu_ns) * ticks_per_ns;
+    if (2 * used >= (double)ticks || cpu_mark.cpu_ns == 0) /* 0: there is no such clock */
+        return ticks;
+    double lost = (double)(cpu_mark.wall_ns - before.wall_ns) * ticks_per_ns - used;
+    return (uint64_t)CLAMP((double)ticks - lost, 0.0, (double)ticks);
 }
 
 static inline int64_t excess_of(const struct shard *shard, int64_t work) {
@@ -180,12 +203,15 @@ static inline void note_excess(const struct shard *shard, const struct conn *con
 
 ATTR_LINK_INLINE bool turn_may_continue(struct shard *shard, struct conn *conn) {
     struct turns *turns = &shard->turns;
-    int64_t work = work_of(turns, shard->ticks - turns->charged_ticks);
+    uint64_t ticks = shard->ticks - turns->charged_ticks;
+    int64_t work = work_of(turns, ticks);
     turns->charged_ticks = shard->ticks;
     bool has_budget = budget_spend(&turns->budget, work);
-    note_excess(shard, conn, work);
-    if (UNLIKELY(work > allowance_work(shard)))
+    if (UNLIKELY(work > allowance_work(shard))) {
+        work = work_of(turns, turn_own_ticks(shard, ticks));
+        note_excess(shard, conn, work);
         shard_conn_of(conn)->turn.excess_work += excess_of(shard, work);
+    }
     return turns->extra_commands-- > 0 || (has_budget && !turn_awaits_owner(shard, conn)) ||
            conn_is_in_short_pipeline(conn);
 }

@@ -17,7 +17,7 @@
  *   I5  A turn ends only between two commands, before the second is admitted. What has been routed is never reordered.
  *   I6  A short pipeline (conn.h) that has begun is exempt from I1 and I2 until it proves *slow*: its commands have
  *       taken three slices more than their allowance, a 32nd of a slice each. One command counts for at most one
- *       slice, so a preempted thread does not make a pipeline slow. The rest of a long or slow one is not exempt.
+ *       slice, and only with its own time (turn_own_ticks). The rest of a long or slow one is not exempt.
  *   I7  A pipeline of fewer than CONN_WINDOW commands is exempt, however slow it is. Only if all clients or all its
  *       keys wait for it (route_stretch.h), it is cut after a thousand slices.
  *
@@ -99,6 +99,11 @@ bool turn_is_slice_over(const struct shard *shard, uint64_t begun_ticks, uint64_
 /* Returns how many units of some work fit into a slice, given that `amount` units have taken `ticks`. The result is at
  * most INT32_MAX. Any holder of the baton may call it. */
 int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t ticks);
+
+/* For a command that has just taken `ticks` on this thread: leaves out the time for which the thread was descheduled.
+ * That shows if the thread has used much less CPU time since the last long command or turn_mark_cpu. Any thread. */
+uint64_t turn_own_ticks(const struct shard *shard, uint64_t ticks);
+void turn_mark_cpu(void);
 
 /* For a pipeline that runs outside a turn: what a command of this duration adds to its excess, and whether a sum of
  * those makes it slow (I6). Any holder of the baton may call these. */

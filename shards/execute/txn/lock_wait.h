@@ -7,7 +7,7 @@
  * the replies to all later writes of the shard, which is too costly behind a long command. So a
  * write with TRAIT_WAITS_UNORDERED waits *unordered*: it takes its place only when it gets its lock, as if it arrived
  * then. That is possible because its connection routes nothing more until it has run. If it cannot take a place then,
- * it is retried (txn_retry.h).
+ * it is retried (txn_retry.h). Within a short pipeline, it keeps its place like any other write.
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -21,7 +21,8 @@ struct effect_reservation;
 
 /* True if the request may take a later place: a write that would wait unordered, or a read that may restart. */
 static inline bool lock_wait_is_unordered(const struct request *r) {
-    return command_has(r->command, TRAIT_WAITS_UNORDERED) && !(r->flags & REQUEST_FROM_PRIMARY);
+    return command_has(r->command, TRAIT_WAITS_UNORDERED) &&
+           !(r->flags & (REQUEST_FROM_PRIMARY | REQUEST_KEEPS_PLACE));
 }
 
 /* The older waiters that the request may pass if it waits for the shard lock. Only a read without keys, such as SCAN,

@@ -531,7 +531,7 @@ static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const st
         .queue = multi_executed(conn, command),
         .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0,
         .ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command),
-        .is_solo = solo_includes(conn, parsed),
+        .is_solo = solo_exempts(shard, conn, parsed),
     };
     return gate_request_postpone(shard, conn, GATE_FOR_COMMAND, &request);
 }
@@ -571,9 +571,17 @@ static bool route_postpones(struct shard *shard, struct conn *conn, const struct
  * new condition to route_allows_fast_path too (I4). */
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
+    if (UNLIKELY(shard->host.window.pipeline->is_retracted)) {
+        conn_resume_soon(conn);
+        return false;
+    }
     if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
         return false;
-    if (audience_postpone(shard, conn, parsed) || route_wait_for_watch(conn, parsed->command, false))
+    if (audience_postpone(shard, conn, parsed)) {
+        route_stretch_note_intake_wait(shard, conn, parsed);
+        return false;
+    }
+    if (route_wait_for_watch(conn, parsed->command, false))
         return false;
     if (UNLIKELY(memory_limits_is_any_set(shard)) && parsed->command &&
         admission_postpones_for_memory(shard, conn, parsed->command))
@@ -601,7 +609,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
                       route_stretch_refuses(conn, parsed, &error);
     if (!is_refused &&
         (route_waits_for_publisher(shard, conn, command) || script_wait_postpone(shard, conn, &r, is_busy) ||
-         route_stretch_postpone(shard, conn, parsed, &r)))
+         route_stretch_postpone(shard, conn, parsed, &r) || solo_postpone_change(shard, conn, parsed)))
         return false;
     route_count(shard, conn, &r);
     if (is_refused) {
@@ -620,6 +628,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     if (UNLIKELY(shard_conn_of(conn)->can_receive_pushes))
         r.flags |= tracking_flag(conn, &r);
     r.flags |= event_order_flag(shard, conn);
+    if (UNLIKELY(lock_wait_is_unordered(&r)) && route_stretch_keeps_place(conn, parsed))
+        r.flags |= REQUEST_KEEPS_PLACE;
     if (command->scope != SCOPE_CONN)
         route_keep_together(shard, conn, parsed);
     if (definitions_takes_request(conn, &r))

@@ -3,8 +3,11 @@
  * A wait that is predicted in vain costs only time. One that is missed divides the pipeline, so each new wait of the
  * router needs its line here.
  *
- * Some commands are *boundaries*, which no stretch crosses. WAIT blocks in Redis too, and commands such as SAVE,
- * MIGRATE, VADD and the searches of a cluster are slow by nature.
+ * Some commands are *boundaries*, which no stretch crosses. WAIT and VSIM block in Redis too, and commands such as
+ * SAVE, MIGRATE and the searches of a cluster are slow by nature.
+ *
+ * A *long* command such as VADD keeps its place in a short pipeline, and so delays the replies to its shard's later
+ * writes (lock_wait.h). Such a pipeline therefore waits for its connection's earlier commands, like a stretch.
  *
  *   I1  Input is looked through once, however often its connection waits. The result is kept until more arrives.
  *   I2  A stretch that has been found stays as it is until it has begun, so a client that keeps sending gets on.
@@ -42,6 +45,7 @@ enum stretch_trait {
     STRETCH_IS_LATE = 1 << 2,       /* it may take its place after those of the commands before it */
     STRETCH_HOLDS_LATER = 1 << 3,   /* the commands after it wait for it */
     STRETCH_IS_BOUNDARY = 1 << 4,
+    STRETCH_IS_LONG = 1 << 5,
     STRETCH_COUNTS = STRETCH_USES_DATA | STRETCH_USES_CHANNELS,
 };
 
@@ -58,7 +62,7 @@ struct stretch_search {
 
     /* Since the last boundary. */
     struct shard_conn_stretch found;
-    bool has_data;
+    bool has_data, has_long;
     bool has_wait;   /* a wait has followed a command that counts */
     bool is_divided; /* another such command has followed that wait */
     bool is_final;   /* a boundary has ended the stretch */
@@ -97,8 +101,8 @@ static bool stretch_may_retry(const struct stretch_search *search, const struct 
         return true;
     if (!txn_retry_is_possible(shard))
         return scripting_must_wait(shard, command, p->argc, p->argv);
-    struct scripting_plan plan = scripting_plan(shard, command, p->argc, p->argv);
-    return plan.retry_subject != 0 && !plan.needs_all_shards;
+    /* A function that stops all shards cannot fail, but may have to hold back the clients first (linked_keys.h). */
+    return scripting_plan(shard, command, p->argc, p->argv).retry_subject != 0;
 }
 
 /* The traits that a command has inside and outside MULTI. */
@@ -131,6 +135,25 @@ static bool stretch_may_ask_nodes(const struct stretch_search *search, const str
            (command->group == GROUP_SEARCH || command_has(command, TRAIT_QUERIES_SHARDS));
 }
 
+/* True for a long read that runs in the background in Redis, as VSIM does without NOTHREAD. */
+static bool stretch_is_background_read(const struct conn_request *p) {
+    if (!command_has(p->command, TRAIT_WAITS_UNORDERED) || (p->command->flags & CMD_WRITE))
+        return false;
+    for (int i = 2; i < p->argc; i++)
+        if (bytes_is_word(p->argv[i], "nothread"))
+            return false;
+    return true;
+}
+
+/* A last command that can wait only for other clients stays unordered, so that their long search delays no others. */
+bool route_stretch_keeps_place(struct conn *conn, const struct conn_request *parsed) {
+    struct conn_pipeline *pipeline = conn->host->window.pipeline;
+    if (stretch_is_background_read(parsed) || conn->input.large_args != NULL)
+        return false;
+    pipeline->has_kept_place |= route_wait_would_interrupt(conn, parsed);
+    return (pipeline->has_kept_place && pipeline->is_short) || solo_includes(conn, parsed);
+}
+
 static unsigned stretch_find_own_traits(const struct stretch_search *search, const struct conn_request *p) {
     const struct command *command = p->command;
     if ((command->flags & CMD_NO_MULTI) || route_is_migrate(search->conn, command) ||
@@ -140,13 +163,16 @@ static unsigned stretch_find_own_traits(const struct stretch_search *search, con
     unsigned traits = stretch_find_traits(search, p);
     if (route_wait_holds_later(&(struct request){.command = command, .argc = p->argc, .argv = p->argv}))
         traits |= STRETCH_HOLDS_LATER;
-    return traits | (command_has(command, TRAIT_WAITS_UNORDERED) ? STRETCH_IS_BOUNDARY : 0);
+    if (command_has(command, TRAIT_WAITS_UNORDERED))
+        traits |= stretch_is_background_read(p) ? STRETCH_IS_BOUNDARY : STRETCH_IS_LONG;
+    return traits;
 }
 
 /* ---- the pipeline ---- */
 
 static unsigned stretch_take_exec_traits(struct stretch_search *search) {
-    unsigned traits = search->queued_traits;
+    bool is_watching = search->has_watch || multi_watch_count(search->conn) != 0;
+    unsigned traits = search->queued_traits | (is_watching ? STRETCH_USES_DATA : 0);
     const struct multi_batch *queue = search->has_old_queue ? multi_queued(search->conn) : NULL;
     for (unsigned i = 0; queue != NULL && i < queue->count; i++) {
         const struct multi_batch_item *item = &queue->items[i];
@@ -192,12 +218,13 @@ static unsigned stretch_take_traits(struct stretch_search *search, const struct 
 }
 
 static bool stretch_is_needed(const struct stretch_search *search) {
-    return search->is_divided && search->has_data;
+    return (search->is_divided && search->has_data) || search->has_long;
 }
 
 static void stretch_add(struct stretch_search *search, const struct conn_request *p, unsigned traits) {
     struct shard_conn_stretch *found = &search->found;
-    search->has_any_wait |= (traits & (STRETCH_IS_LATE | STRETCH_HOLDS_LATER)) != 0;
+    search->has_any_wait |= (traits & (STRETCH_IS_LATE | STRETCH_HOLDS_LATER | STRETCH_IS_LONG)) != 0;
+    search->has_long |= (traits & STRETCH_IS_LONG) && !conn_is_in_short_pipeline(search->conn);
     search->has_wait |= found->first_offset != 0 && (traits & STRETCH_IS_LATE);
     if (traits & STRETCH_COUNTS) {
         search->has_data |= (traits & STRETCH_USES_DATA) != 0;
@@ -217,8 +244,9 @@ static void stretch_add(struct stretch_search *search, const struct conn_request
     search->has_data = search->has_wait = search->is_divided = false;
 }
 
-/* Looks through the pipeline from a command of the current window, and records the result in the connection. */
-static void stretch_find(struct shard *shard, struct conn *conn, const struct conn_request *first) {
+/* Looks through the pipeline from a command of the current window, and records the result in the connection. Returns
+ * true if a command may wait. */
+static bool stretch_find(struct shard *shard, struct conn *conn, const struct conn_request *first) {
     struct shard_conn *state = shard_conn_of(conn);
     struct stretch_search search = {.shard = shard,
                                     .conn = conn,
@@ -239,11 +267,37 @@ static void stretch_find(struct shard *shard, struct conn *conn, const struct co
             stretch_add(&search, p, stretch_take_traits(&search, p));
     }
     search.found.has_few_commands = search.command_count < CONN_WINDOW;
+    search.found.needs_only_wait = !search.is_divided;
     state->route.stretch = stretch_is_needed(&search) ? search.found : (struct shard_conn_stretch){};
     state->route.searched_bytes = conn->activity.net_in_bytes; /* I1 */
     state->route.later_kinds = (uint16_t)reader.needs;
     state->route.looks_ahead |= search.has_any_wait && conn_is_in_short_pipeline(conn);
     pipeline_reader_deinit(&reader);
+    return search.has_any_wait;
+}
+
+/* Takes back the commands before the current window, if none has had an effect, and at most once per connection. */
+static void stretch_try_retract(struct shard *shard, struct conn *conn) {
+    struct shard_conn *state = shard_conn_of(conn);
+    struct conn_window *window = &conn->host->window;
+    uint64_t count = conn->activity.commands - window->pipeline->commands_before;
+    if (state->route.has_retracted || !conn_is_in_short_pipeline(conn) || state->solo != NULL ||
+        state->is_asking || state->can_receive_pushes || conn->input.short_reads != 0 ||
+        shard->large_request_bytes <= CONN_SHORT_PIPELINE_BYTES ||
+        atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) != 0 ||
+        !outbox_try_retract(shard, conn, count))
+        return;
+    conn->activity.commands -= count;
+    conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, -count);
+    window->pipeline->is_retracted = state->route.has_retracted = state->route.looks_ahead = true;
+    window->requests->is_simple = false;
+    route_stretch_forget(conn);
+}
+
+void route_stretch_note_intake_wait(struct shard *shard, struct conn *conn,
+                                    const struct conn_request *parsed) {
+    if (parsed == conn->host->window.requests)
+        stretch_try_retract(shard, conn);
 }
 
 /* True if the input has not been looked through, and may be. */
@@ -252,7 +306,7 @@ static bool stretch_is_unknown(const struct conn *conn) {
     const struct conn_window *window = &conn->host->window;
     return window->pipeline->is_short && state->route.searched_bytes != conn->activity.net_in_bytes &&
            state->route.stretch.last_offset == 0 && state->solo == NULL && /* I2 */
-           (window->count > 1 || window->pipeline->unparsed.len != 0);
+           (window->count > 1 || window->pipeline->unparsed.len != 0 || conn_is_in_short_pipeline(conn));
 }
 
 ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct conn *conn) {
@@ -261,8 +315,8 @@ ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct c
     if (route->stretch.last_offset != 0 &&
         route->stretch.last_offset < conn_input_offset_after(conn, window->requests))
         route_stretch_forget(conn); /* the stretch's commands have been refused */
-    if (stretch_is_unknown(conn))
-        stretch_find(shard, conn, window->requests);
+    if (stretch_is_unknown(conn) && stretch_find(shard, conn, window->requests))
+        stretch_try_retract(shard, conn);
     for (int i = 0; route->stretch.last_offset != 0 && i < window->count; i++)
         window->requests[i].is_simple = false;
     bool has_later = window->pipeline->is_short && window->pipeline->unparsed.len != 0;
@@ -315,8 +369,13 @@ ATTR_NOINLINE static bool stretch_begin(struct shard *shard, struct conn *conn,
     }
     if (stretch_find_use(parsed->command) == 0 && multi_action_of(parsed->command) != MULTI_EXECUTES) /* I4 */
         return false;
-    if (stretch_waits_first(shard, conn, parsed) ||
-        (!route->stretch.needs_solo && route_stretch_txn_begin(shard, conn, parsed, r)))
+    if (stretch_waits_first(shard, conn, parsed))
+        return true;
+    if (route->stretch.needs_only_wait) {
+        route_stretch_forget(conn);
+        return false;
+    }
+    if (!route->stretch.needs_solo && route_stretch_txn_begin(shard, conn, parsed, r))
         return true;
     solo_begin(shard, conn, &route->stretch);
     route_stretch_forget(conn);
@@ -338,7 +397,7 @@ bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct
     /* A window of simple commands comes here only if memory is short. */
     if (UNLIKELY(memory_limits_is_any_set(shard)) && stretch_is_unknown(conn) &&
         !eviction_has_headroom(memory_limits_of(shard, multi_db(conn)), 0))
-        stretch_find(shard, conn, parsed);
+        (void)stretch_find(shard, conn, parsed);
     return UNLIKELY(shard_conn_of(conn)->route.stretch.last_offset != 0) &&
            stretch_begin(shard, conn, parsed, request);
 }

@@ -24,13 +24,21 @@
  *
  * Looking into later windows parses them twice, which GET and SET cannot afford. So a pipeline that begins with a whole
  * window of such commands is looked through only among a connection's first few hundred commands, or once one of its
- * commands has had to wait. That command may wait in the middle of its pipeline. */
+ * commands has had to wait. The earlier commands of that pipeline have not been sent yet. They are *retracted*, and the
+ * pipeline begins again. */
 unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsigned needs);
 
 /* Call for an admitted command that is about to be routed as `request`. Returns true if it must stay in the input,
  * because it begins a stretch. The connection is resumed when its turn has come, or the stretch has run. */
 bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct request *request);
+
+/* Call when `parsed` has to wait for the intake (audience.h). May retract its pipeline. */
+void route_stretch_note_intake_wait(struct shard *shard, struct conn *conn,
+                                    const struct conn_request *parsed);
+
+/* For a command with TRAIT_WAITS_UNORDERED that is being routed: true if it must wait in order instead. */
+bool route_stretch_keeps_place(struct conn *conn, const struct conn_request *parsed);
 
 /* Returns true after appending the error, for a script that has been killed in a transaction that has then failed. */
 bool route_stretch_refuses(const struct conn *conn, const struct conn_request *parsed, struct buf *error);

@@ -12,7 +12,11 @@
  * A solo is over when its last command has its place in the serial order. It ends early if its connection blocks, is
  * paused or closes, or if it proves slow (I6 and I7 of turn.h). While a script is busy, it holds nobody back.
  *
- * It costs two messages per shard and delays all clients, so it is the last resort of route_stretch.h. Only on the
+ * While keyspace events are on, a barrier follows step 2. No other client's event is under way afterwards, so the
+ * connection may change its event topics (event_topics.h). A command that does nothing else needs no solo of its own.
+ * It waits for a *shared solo*, in which all shards run all such commands that have reached them, in *rounds*.
+ *
+ * A solo costs two messages per shard and delays all clients, so it is the last resort of route_stretch.h. Only on the
  * shard's own thread. */
 #pragma once
 
@@ -24,11 +28,14 @@ struct conn_request;
 struct solo_queue {
     struct link parts; /* oldest first */
     uint64_t
-        waiters_iteration; /* the iteration in which the clients run that have waited for the last solo */
+        waiters_iteration;   /* the iteration in which the clients run that have waited for the last solo */
+    uint64_t rest_end_ticks; /* until then, other shards that wait for those clients delay the next (I4) */
+    unsigned shared_count;   /* the shared solos that this shard has asked for or queued */
+    uint64_t round_end;      /* the iteration with which the shard's part of a round ends; 0: it is in none */
 };
 
-/* Asks for a solo for the rest of a stretch, and suspends the connection. It must have no solo and no outstanding
- * reply. */
+/* Asks for a solo for the rest of a stretch, and suspends the connection. It must have no outstanding reply, and
+ * gives up an earlier solo. */
 void solo_begin(struct shard *shard, struct conn *conn, const struct shard_conn_stretch *stretch);
 
 /* True if the connection has a solo, which may be waiting, and this command of the current window belongs to it. */
@@ -36,6 +43,12 @@ bool solo_includes(const struct conn *conn, const struct conn_request *parsed);
 
 /* For such a command: returns true after suspending the connection, if the solo has not been granted yet. */
 bool solo_postpone(const struct shard *shard, struct conn *conn);
+
+/* True if the gate need not hold this command of the current window for a solo. */
+bool solo_exempts(const struct shard *shard, const struct conn *conn, const struct conn_request *parsed);
+
+/* Returns true after suspending the connection, if its admitted command would change event topics and must wait. */
+bool solo_postpone_change(struct shard *shard, struct conn *conn, const struct conn_request *parsed);
 
 /* False if solo_run need not be called. */
 static inline bool solo_has_work(const struct shard *shard) {

@@ -24,10 +24,9 @@
 /* The reasons that concern only some keys. */
 #define KEY_PAUSES (GATE_BIT(GATE_KEYS_MOVING) | GATE_BIT(GATE_SLOTS_MOVING))
 
-/* WATCH counts as a read, although Redis gives it no such flag. It is the only command of SCOPE_MULTI with keys. */
+/* WATCH counts as a read, although Redis gives it no such flag. So does EXEC, which checks the watched keys. */
 static uint32_t find_row_flags(const struct command *command) {
-    bool watches = command->scope == SCOPE_MULTI && command->keyspec_count != 0;
-    return command->flags | (watches ? CMD_READONLY : 0);
+    return command->flags | (command->scope == SCOPE_MULTI ? CMD_READONLY : 0);
 }
 
 bool gate_request_is_held_by_solo(const struct command *command) {
@@ -143,6 +142,8 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_cal
     struct gate_wait wait = choose_wait(waits, request->command);
     conn->postponement = wait.postponement;
     conn_suspend(conn, wait.list); /* I1 */
+    /* A solo depends on no client, so the connection's debts do not expire meanwhile (intake_debt.h). */
+    conn->is_waiting_for_turn = wait.list == SUSPEND_SOLO && wait.postponement == CONN_NOT_POSTPONED;
     return true;
 }
 

@@ -19,7 +19,7 @@ struct gate_request {
     const struct multi_batch *queue; /* the commands that EXEC will run; NULL for any other command */
     uint32_t added_flags;            /* enum command_flag: treat the command as if it had these too */
     bool ignores_moving_keys;        /* the command is only queued, or has paused those keys itself */
-    bool is_solo;                    /* the command belongs to its connection's solo */
+    bool is_solo;                    /* no solo holds the command back here (solo_exempts) */
 };
 
 /* True if the command uses keys or channels, and so waits during another client's solo. Needs no baton. */

@@ -18,7 +18,11 @@ LIBRARY = """#!lua name=pipelines
 redis.register_function('call', function(keys, args) return redis.call(unpack(args)) end)
 redis.register_function('loop', function() while true do end end)
 redis.register_function('count', function(keys, args) redis.call('SINTERCARD', 2, keys[1], keys[1]) return redis.call('INCR', keys[2]) end)"""
+COUNTING_LIBRARY = """#!lua name=counting
+local calls = 0
+redis.register_function('number', function() calls = calls + 1 return calls end)"""
 KEY, OTHER, LIST = (keys_of(shard, SHARDS)[0] for shard in (1, 2, 3))
+VECTORS = keys_of(2, SHARDS, 2)[1]
 INCR = ("INCR", KEY)
 PUBLISH = ("FCALL", "call", 0, "PUBLISH", "channel", "message")
 TRANSACTIONS = {
@@ -44,6 +48,8 @@ SOLOS = {
     "unwatch": [("WATCH", OTHER), ("UNWATCH",)],
     "function in multi": [("MULTI",), ("FCALL", "call", 0, "GET", OTHER), ("EXEC",)],
     "function on all keys": [("FCALL", "call", 0, "DBSIZE")],
+    "function with a variable": [("RENAME", OTHER, OTHER), ("FCALL", "number", 0)],
+    "vector after a wait": [("INFO", "server"), ("VADD", VECTORS, "VALUES", 1, 1, "element")],
     "later window": [("HGETALL", "nothing")] * 40 + [("INFO", "server")],
 }
 
@@ -84,12 +90,49 @@ def race(server, client, neighbour, commands):
 @pytest.mark.parametrize("args", [{}, {"appendonly": "yes"}], ids=["plain", "aof"])
 def test_no_client_gets_in_at_a_command_that_waits(new_server, cases, cost, args):
     server, client, neighbour = start(new_server, args)
+    client("FUNCTION", "LOAD", COUNTING_LIBRARY)
+    client("FCALL", "number", 0)
     client.pipeline(*[("GET", OTHER)] * 300)  # an old connection
     for name, commands in cases.items():
         transactions, solos = counts(client)
         replies = race(server, client, neighbour, [INCR, *commands, INCR])
         assert replies[-1] == replies[0] + 1, name
         assert counts(client) == (transactions + cost[0], solos + cost[1]), name
+
+
+@pytest.mark.parametrize("args", [{}, {"appendonly": "yes"}], ids=["plain", "aof"])
+def test_no_client_gets_in_at_the_first_wait_of_an_old_connection(new_server, args):
+    server, _, neighbour = start(new_server, args)
+    for waiting in ("INFO", "server"), ("FCALL", "call", 0, "GET", OTHER):
+        for writes in 32, 70:
+            client = client_on(server, 0)
+            for _ in range(10):
+                client.pipeline(*[("GET", OTHER)] * 30)
+            before = int(client("GET", KEY) or 0)
+            keys = [f"{waiting[0]}{writes}:{i}" for i in range(writes - 1)]
+            first, *old, _, last = race(server, client, neighbour, [INCR, *[("SETNX", key, 1) for key in keys], waiting, INCR])
+            assert (last, old) == (first + 1, [1] * len(keys)) and int(client("GET", KEY)) == before + 3
+
+
+def test_no_client_gets_in_at_a_command_on_a_vector_set(new_server):
+    server, client, neighbour = start(new_server)
+    vector = ("VALUES", 2, 1, 2)
+    for command in [("VADD", VECTORS, *vector, "a"), ("VSIM", VECTORS, *vector, "NOTHREAD"), ("VSETATTR", VECTORS, "a", "{}"), ("VREM", VECTORS, "a")]:
+        first, reply, last = race(server, client, neighbour, [INCR, command, INCR])
+        assert last == first + 1 and reply in (1, [b"a"]), command
+    assert counts(client) == (0, 0)
+
+
+def test_an_exec_that_only_checks_its_watches_is_held_by_a_solo(new_server):
+    server, client, soloist = start(new_server, stall.ARGS)
+    observer = client_on(server, 0)
+    client.pipeline(("WATCH", KEY), ("MULTI",))
+    with stall.stalled(server, 3):
+        soloist.send_raw(encode(*INCR) + encode("SCAN", 0) + encode(*INCR))
+        stall.settle(observer)
+        client.send_raw(encode("EXEC") + encode("GET", KEY))
+        stall.settle(observer)
+    assert [client.reply(), client.reply()] == [None, b"2"]
 
 
 def test_a_single_shard_lets_no_client_in_while_a_reply_waits_for_the_aof(new_server):
@@ -225,6 +268,20 @@ def test_a_slow_pipeline_is_cut(new_server, divider):
     assert [client.reply() for _ in commands][::2 if divider else 1] == list(range(1, 41))
     assert counts(client) == ((0, 1) if divider else (1, 0))
     assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
+
+
+def test_a_publish_does_not_wait_for_one_solo_per_earlier_subscription(new_server):
+    server, publisher, subscriber = start(new_server, stall.ARGS | {"enable-debug-command": "yes"})
+    soloists = [client_on(server, 0) for _ in range(20)]
+    observer = client_on(server, 0)
+    with stall.stalled(server, 3):
+        for soloist in soloists:
+            soloist.send_raw(encode(*INCR) + encode("DEBUG", "SLEEP", 0.2) + encode("GET", KEY))
+        stall.settle(observer)
+        subscriber.send_raw(b"".join(encode("SUBSCRIBE", i) for i in range(len(soloists))))
+        stall.settle(observer)
+        publisher.send_raw(encode("PUBLISH", len(soloists) - 1, "message") + encode("GET", KEY))
+    assert publisher.reply() == 1 and int(publisher.reply()) < len(soloists) // 2
 
 
 def test_a_killed_script_does_not_run_again_in_a_solo(new_server):

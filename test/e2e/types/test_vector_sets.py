@@ -51,8 +51,9 @@ def test_long_commands_let_other_keys_run_and_stay_atomic(new_server, seed):
     fill_wide(client, rng)
     search = ("VSIM", "wide", "ELE", 0, "COUNT", 1000)
     assert order_of_completion(client, search, "VCARD wide", "GET other")[1] == ["VSIM", "VCARD", "GET"]
-    for write in add_wide(rng, "new"), add_wide(rng, 1), ("VREM", "wide", 2):  # its connection waits for it
+    for write in add_wide(rng, "new"), add_wide(rng, 1):  # its connection waits for it
         assert order_of_completion(client, search, write, "GET other")[1] == ["VSIM", write[0], "GET"]
+    assert order_of_completion(client, "VREM wide 2", "VCARD wide") == ([1, WIDE_COUNT], ["VREM", "VCARD"])
     found = client(*search)
     assert len(found) == WIDE_COUNT and found[0] == b"0"
     assert order_of_completion(client, "MULTI", search, "GET other", "EXEC")[0][3] == [found, None]
