@@ -70,7 +70,7 @@ stack_layers(shards/request waiting stats commit inflight gate slots)
 stack_layers(shards         pubsub) # below storage, because eviction frees the garbage of client tracking
 list(APPEND below persist/rdb persist/aof persist/flash persist/backup)
 stack_layers(shards/storage script_store memory compression flash persistence health recovery)
-stack_layers(shards/execute command blocking acl txn scripts)
+stack_layers(shards/execute command blocking acl owner txn multi scripts)
 stack_layers(shards/replication history)
 add_layer(shards/replication/replica USES ${below}) # only the role includes it
 stack_layers(shards/replication primary)

@@ -6,7 +6,7 @@
  *   - A key that is opened for reading yields a *copy* of the value. The stub stays, so a read causes no write.
  *   - A key that is opened for writing is *promoted*: the copy takes the place of the stub.
  *
- * Usually the shard has fetched the records before the command runs (shards/execute/txn/keys.h). If it has not, the
+ * Usually the shard has fetched the records before the command runs (shards/execute/owner/keys.h). If it has not, the
  * functions here read them and block meanwhile. So the result of a command never depends on what was fetched. A
  * compressed value needs no fetch, only memory: it is expanded when its key is opened.
  *

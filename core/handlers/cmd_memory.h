@@ -8,7 +8,7 @@
  *   may_grow, may_overdraw   may a command that also runs on a full server add memory?
  *   probe                    can the allocator provide the memory at all?
  *
- * In a transaction or script, the host allows somewhat more (shards/execute/txn/nested_memory.h).
+ * In a transaction or script, the host allows somewhat more (shards/execute/owner/nested_memory.h).
  *
  * For a database with a limit of its own (core/exec/databases.h), that limit takes the place of maxmemory here.
  *

@@ -47,7 +47,7 @@ USE_SERVER_FS = "the server does not ask whether it is simulated: use server->fs
 TRANSIT_CODE = (r"shards/runtime/(barrier|batch|key_locks|request|stamp)\.c"
                 r"|shards/request/inflight/(deferred|drain|fanout\w*|key_list|multi_batch|report_queue|scatter_gather)\.c"
                 r"|shards/request/commit/(commit_group|last_writes|pending_replies)\.c|shards/pubsub/publish_txn\.c"
-                r"|shards/execute/txn/(batch_run|incremental|keys|loan|lock_wait|txn_\w+)\.c|shards/search/query/search_(owner|phase|run|scope)\.c")
+                r"|shards/execute/\w+/(batch_run|incremental|keys|loan|lock_wait|txn_\w+)\.c|shards/search/query/search_(owner|phase|run|scope)\.c")
 # What every command, loop iteration or tick runs.
 FREQUENT_CODE = (r"net/|shards/(execute/(acl|blocking|command|txn)/|frontend/route/|runtime/"
                  r"|storage/memory/active_expire\.c|frontend/clients/client_cron\.c|server/lifecycle/cron\.c)")
@@ -136,7 +136,7 @@ RESTRICTIONS = [
         r"net/(conn|conn_memory|out_queue|reply_order)\.c",  # a client's buffers count only while it holds them
         TRANSIT_CODE, r"shards/frontend/route/(solo|route_stretch_txn)\.c",  # requests and replies in transit
         # the messages that a request causes
-        r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking|tracking_send|receipt|embargo|event_order)|request/stats/monitor|execute/txn/(multi|watch))\.c",
+        r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking|tracking_send|receipt|embargo|event_order)|request/stats/monitor|execute/(multi/multi|owner/watch))\.c",
         r"shards/[\w/]+/(cmd_\w+|acl_update|client_filter|definitions|migrate_dump)\.c",  # the input of a command that waits for other shards or nodes
         # the state of a read that runs in slices
         r"core/handlers/generic/cmd_keys\.c|core/keyspace/keyspace_listing\.c|core/types/vectorset/cmd_vectorset_search\.c",
@@ -213,13 +213,13 @@ RESTRICTIONS = [
     Restriction(r"resp_out_init\b|(buf_(put|v?printf|room)|BUF_PUT)\w*\([\w>.-]*\bout(->|\.)buf\b", "buf_put_char(x->out->buf, c);",
                 "output without the client's limit: use resp_raw or resp_piece", scope=HANDLERS),
     Restriction(r"key_locks_enter\(", "key_locks_enter(locks, waiter);",
-                "use keys_acquire (shards/execute/txn/keys.h), which also fetches cold values", (
-        r"shards/runtime/key_locks\.[ch]|shards/execute/txn/keys\.c",  # the mechanism
+                "use keys_acquire (shards/execute/owner/keys.h), which also fetches cold values", (
+        r"shards/runtime/key_locks\.[ch]|shards/execute/owner/keys\.c",  # the mechanism
         # they read no value of a named key
         r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/server/admin/info_request\.c",
-        r"shards/execute/txn/incremental\.c",  # the key has just been used, so its value is in RAM
-        r"shards/execute/txn/txn_serve\.c",  # it learns its keys only when it runs, and reads them as a global transaction does
-        r"shards/execute/txn/locked_expiry\.c",  # it has no request, and expiry needs no cold value
+        r"shards/execute/owner/incremental\.c",  # the key has just been used, so its value is in RAM
+        r"shards/execute/blocking/txn_serve\.c",  # it learns its keys only when it runs, and reads them as a global transaction does
+        r"shards/execute/owner/locked_expiry\.c",  # it has no request, and expiry needs no cold value
         r"shards/cluster/migration/migrate_dump\.c",  # it has no request, and reads its values ahead
     )),
 

@@ -10,7 +10,7 @@
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
 #include "shards/cluster/migration/migrate_internal.h"
-#include "shards/execute/txn/multi.h"
+#include "shards/execute/multi/multi.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/slots/slots.h"
 #include "shards/request/waiting/conn_suspend.h"

@@ -9,8 +9,8 @@
  * write would double its messages. */
 #include "shards/execute/scripts/script_wait.h"
 
+#include "shards/execute/multi/multi.h"
 #include "shards/execute/scripts/scripting.h"
-#include "shards/execute/txn/multi.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/server.h"

@@ -20,8 +20,8 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/txn/loan.h"
-#include "shards/execute/txn/txn_retry.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 

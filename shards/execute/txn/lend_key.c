@@ -9,7 +9,7 @@
 #include "core/value/hash.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/command/effect_reservation.h"
-#include "shards/execute/txn/locked_expiry.h"
+#include "shards/execute/owner/locked_expiry.h"
 #include "shards/request/gate/gate.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/memory/defrag.h"

@@ -16,9 +16,9 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "shards/execute/txn/keys.h"
+#include "shards/execute/owner/keys.h"
+#include "shards/execute/owner/watch.h"
 #include "shards/execute/txn/lend_key.h"
-#include "shards/execute/txn/watch.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/slots/slots.h"
 #include "shards/runtime/server.h"

@@ -1,7 +1,7 @@
 /* event_topics.c: looks at the topics that a command names, and at the connection's own if it leaves them all. */
 #include "shards/frontend/route/event_topics.h"
 
-#include "shards/execute/txn/multi.h"
+#include "shards/execute/multi/multi.h"
 #include "shards/frontend/route/route.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/subscriber_index.h"

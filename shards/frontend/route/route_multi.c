@@ -2,7 +2,7 @@
 #include "shards/frontend/route/route.h"
 
 #include "core/command/command_id.h"
-#include "shards/execute/txn/multi.h"
+#include "shards/execute/multi/multi.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/runtime/server.h"

@@ -16,9 +16,9 @@
 #include "shards/frontend/route/route_stretch.h"
 
 #include "shards/execute/acl/acl_enforce.h"
+#include "shards/execute/multi/multi.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/scripts/scripting.h"
-#include "shards/execute/txn/multi.h"
-#include "shards/execute/txn/txn_retry.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/audience.h"
 #include "shards/frontend/route/pipeline_reader.h"

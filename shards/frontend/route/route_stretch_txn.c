@@ -8,10 +8,10 @@
 
 #include "core/base/mem.h"
 #include "shards/execute/acl/acl_enforce.h"
+#include "shards/execute/command/txn_counters.h"
+#include "shards/execute/multi/multi.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/scripts/script_wait.h"
-#include "shards/execute/txn/multi.h"
-#include "shards/execute/txn/txn_counters.h"
-#include "shards/execute/txn/txn_retry.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/pipeline_reader.h"
 #include "shards/frontend/route/route.h"

@@ -1,8 +1,8 @@
 /* route_wait.c: the waits that follow from a command's row, and from the hazards of the outstanding commands. */
 #include "shards/frontend/route/route_wait.h"
 
+#include "shards/execute/multi/multi.h"
 #include "shards/execute/scripts/scripting.h"
-#include "shards/execute/txn/multi.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/runtime/shard.h"
 #include "shards/search/definitions/definitions.h"

@@ -10,7 +10,7 @@
 #include "shards/frontend/route/route_write_steps.h"
 
 #include "net/conn_user.h"
-#include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/reply.h"

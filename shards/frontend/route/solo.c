@@ -18,9 +18,9 @@
 #include "shards/frontend/route/solo.h"
 
 #include "core/base/mem.h"
+#include "shards/execute/command/txn_counters.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/txn/txn_borrow.h"
-#include "shards/execute/txn/txn_counters.h"
-#include "shards/execute/txn/txn_retry.h"
 #include "shards/frontend/route/event_topics.h"
 #include "shards/frontend/route/route.h"
 #include "shards/pubsub/event_order.h"

@@ -11,7 +11,7 @@
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
 #include "core/exec/databases.h"
-#include "shards/execute/txn/multi.h"
+#include "shards/execute/multi/multi.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_policy.h"
 #include "shards/replication/replica/replica_rounds.h"

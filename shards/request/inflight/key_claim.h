@@ -1,4 +1,4 @@
-/* key_claim.h: a request's hold on its keys on one shard. shards/execute/txn/keys.h acquires and releases it. The
+/* key_claim.h: a request's hold on its keys on one shard. shards/execute/owner/keys.h acquires and releases it. The
  * caller holds the shard's baton. */
 #pragma once
 

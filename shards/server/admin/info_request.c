@@ -18,7 +18,7 @@
 #include "shards/server/admin/info_request.h"
 
 #include "core/base/mem.h"
-#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/owner/lock_wait.h"
 #include "shards/replication/primary/repl_offset.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/inflight/deferred.h"

@@ -5,7 +5,7 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
 #include "core/value/str.h"
-#include "shards/execute/txn/execute.h"
+#include "shards/execute/owner/execute.h"
 #include "shards/runtime/server.h"
 #include "shards/server/lifecycle/event_loop.h"
 #include "shards/server/lifecycle/server_hooks.h"

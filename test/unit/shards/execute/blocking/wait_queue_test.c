@@ -6,7 +6,7 @@
 #include "core/config/sections/basalt.h"
 #include "core/io/io_backend.h"
 #include "shards/execute/blocking/blocking.h"
-#include "shards/execute/txn/execute.h"
+#include "shards/execute/owner/execute.h"
 #include "shards/execute/txn/txn_lend.h"
 #include "shards/frontend/route/route.h"
 #include "shards/request/inflight/key_list.h"

@@ -2,9 +2,9 @@
  *
  * The messages that a script publishes are copied for each shard with subscribers. With more shards than CPUs, these
  * copies can pile up until the shards get to run. */
-#include "shards/execute/txn/txn_publishing.h"
+#include "shards/execute/owner/txn_publishing.h"
 
-#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/owner/lock_wait.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/runtime/shard.h"

@@ -15,12 +15,12 @@
  *
  * Each shard costs two messages, and a part that waits up to two more. Cluster mode does not need this method, because
  * all keys of a transaction are in one slot. */
-#include "shards/execute/txn/txn_one_phase.h"
+#include "shards/execute/owner/txn_one_phase.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/keyspace/expire.h"
-#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/owner/lock_wait.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/request/inflight/fanout.h"

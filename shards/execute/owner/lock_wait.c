@@ -1,5 +1,5 @@
 /* lock_wait.c: queues a request on its key locks, and runs or refuses it later. */
-#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/owner/lock_wait.h"
 #include "shards/request/gate/gate_request.h"
 #include "shards/request/stats/commandlog.h"
 
@@ -11,10 +11,10 @@
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/effect_reservation.h"
-#include "shards/execute/txn/execute.h"
-#include "shards/execute/txn/keys.h"
-#include "shards/execute/txn/txn_counters.h"
-#include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/command/txn_counters.h"
+#include "shards/execute/owner/execute.h"
+#include "shards/execute/owner/keys.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/request/inflight/fanout_clock.h"

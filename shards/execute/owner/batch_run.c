@@ -8,15 +8,15 @@
  *
  * A *local* batch is one that a shard has sent to itself, to keep a pipeline in order (route.c). It makes no return
  * trip: batch_run delivers its replies directly. */
-#include "shards/execute/txn/batch_run.h"
+#include "shards/execute/owner/batch_run.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/memory.h"
 #include "shards/execute/command/commit_command.h"
-#include "shards/execute/txn/batch_prefetch.h"
-#include "shards/execute/txn/execute.h"
-#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/owner/batch_prefetch.h"
+#include "shards/execute/owner/execute.h"
+#include "shards/execute/owner/lock_wait.h"
 #include "shards/pubsub/notify.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/commit/effect_log.h"

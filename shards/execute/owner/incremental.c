@@ -17,7 +17,7 @@
  *
  * The searches of one vector set use one core, and a connection has one long command in flight. FLUSHALL or a drain
  * waits for a long write, and so do all later commands of the shard. */
-#include "shards/execute/txn/incremental.h"
+#include "shards/execute/owner/incremental.h"
 
 #include "core/base/attr.h"
 #include "core/base/keyhash.h"
@@ -25,8 +25,8 @@
 #include "core/io/io.h"
 #include "core/resp/resp_write.h"
 #include "shards/execute/command/commit_command.h"
-#include "shards/execute/txn/lock_wait.h"
-#include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/owner/lock_wait.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/request/gate/gate_request.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/runtime/key_locks.h"

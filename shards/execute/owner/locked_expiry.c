@@ -15,7 +15,7 @@
  *   I2  A turn deletes in slices of a task, and checks before each whether expiry is still allowed.
  *   I3  A turn keeps its lock for at most a third of the time that it has waited, or else for one slice of the cycle.
  *       What it leaves gets a new turn after the cycle's pause. So expiry has a quarter of the time. */
-#include "shards/execute/txn/locked_expiry.h"
+#include "shards/execute/owner/locked_expiry.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

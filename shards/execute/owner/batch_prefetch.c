@@ -1,9 +1,9 @@
 /* batch_prefetch.c: two passes over a group of batches, which inbox_take has begun to fetch. The first fetches the
  * blocks that the batches point to, and the second, which needs those, the keys. */
-#include "shards/execute/txn/batch_prefetch.h"
+#include "shards/execute/owner/batch_prefetch.h"
 
 #include "core/base/min_max.h"
-#include "shards/execute/txn/batch_run.h"
+#include "shards/execute/owner/batch_run.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/shard.h"
 

@@ -16,7 +16,7 @@
  * A request that still waits for a lock has fetched nothing, so its values may spill. A queue of writers can then want
  * more than the RAM. Compressed values are not charged in advance for the keys that a script does not declare, nor for
  * a primary's writes, which have no replies. */
-#include "shards/execute/txn/keys.h"
+#include "shards/execute/owner/keys.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

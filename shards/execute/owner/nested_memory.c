@@ -15,13 +15,13 @@
  * deletion. Once such requests have added too much, credit returns only when data is deleted or maxmemory changes.
  * Until then a quoted name such as 'SET' in a script's source, or in its function's library, gets it refused, and each
  * command of the requests that still run has the limit that it has alone. */
-#include "shards/execute/txn/nested_memory.h"
+#include "shards/execute/owner/nested_memory.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
-#include "shards/execute/txn/keys.h"
+#include "shards/execute/owner/keys.h"
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/runtime/server.h"

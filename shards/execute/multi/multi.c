@@ -9,13 +9,13 @@
  *
  * Queued commands count towards client-query-buffer-limit with their allocated size, so tiny ones reach it about twice
  * as early as in Redis. */
-#include "shards/execute/txn/multi.h"
+#include "shards/execute/multi/multi.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/command/command_id.h"
-#include "shards/execute/txn/watch.h"
+#include "shards/execute/owner/watch.h"
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/stats/monitor.h"

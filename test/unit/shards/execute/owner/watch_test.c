@@ -1,5 +1,5 @@
 /* WATCH: what makes a watcher dirty, and a randomized comparison with a reference model. */
-#include "shards/execute/txn/watch.h"
+#include "shards/execute/owner/watch.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"

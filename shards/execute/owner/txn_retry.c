@@ -18,7 +18,7 @@
  *
  * A transaction that asks for a missing script and then loads one cannot be rolled back, because its retry could
  * find that script. If it may need undeclared keys, it stops all shards instead. */
-#include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/owner/txn_retry.h"
 
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
@@ -26,10 +26,10 @@
 #include "net/conn_user.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/blocking/wait_queue.h"
-#include "shards/execute/txn/escalations.h"
-#include "shards/execute/txn/lock_wait.h"
-#include "shards/execute/txn/txn_counters.h"
-#include "shards/execute/txn/watch.h"
+#include "shards/execute/command/txn_counters.h"
+#include "shards/execute/owner/escalations.h"
+#include "shards/execute/owner/lock_wait.h"
+#include "shards/execute/owner/watch.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/client_pause.h"

@@ -2,5 +2,5 @@
 #pragma once
 
 #define COUNTERS_BLOCK TXN
-#define COUNTERS_TABLE "shards/execute/txn/txn_counters.def"
+#define COUNTERS_TABLE "shards/execute/command/txn_counters.def"
 #include "core/exec/counter_ids.def"

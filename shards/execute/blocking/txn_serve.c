@@ -8,14 +8,14 @@
  *       coordinator reads its inbox before it unlocks its own shard.
  *
  * A transaction of several shards reads values on flash while its thread waits, as a global one does. */
-#include "shards/execute/txn/txn_serve.h"
+#include "shards/execute/blocking/txn_serve.h"
 
 #include "core/base/mem.h"
 #include "shards/execute/blocking/blocking_conn.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/effect_reservation.h"
-#include "shards/execute/txn/txn_counters.h"
+#include "shards/execute/command/txn_counters.h"
 #include "shards/pubsub/event_order.h"
 #include "shards/pubsub/receipt.h"
 #include "shards/request/gate/gate.h"

@@ -9,19 +9,19 @@
  *
  * Whole-keyspace commands run once per shard, synchronously, and their replies are merged like a fan-out's
  * (fanout.h). SCAN walks over the engines itself. */
-#include "shards/execute/txn/nested_call.h"
+#include "shards/execute/multi/nested_call.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "shards/execute/command/call.h"
-#include "shards/execute/txn/himport.h"
-#include "shards/execute/txn/keys.h"
+#include "shards/execute/multi/himport.h"
+#include "shards/execute/owner/keys.h"
+#include "shards/execute/owner/nested_memory.h"
+#include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/txn/lend_key.h"
-#include "shards/execute/txn/nested_memory.h"
 #include "shards/execute/txn/told_times.h"
 #include "shards/execute/txn/txn_borrow.h"
-#include "shards/execute/txn/txn_retry.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/fanout_merge.h"
 #include "shards/request/inflight/key_list.h"

@@ -1,12 +1,12 @@
 /* txn_pipeline.c: the loop over a pipeline's commands, and the checks between them. */
-#include "shards/execute/txn/txn_pipeline.h"
+#include "shards/execute/multi/txn_pipeline.h"
 
 #include "core/base/keyhash.h"
 #include "core/exec/lent.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/blocking/wait_queue.h"
-#include "shards/execute/txn/nested_call.h"
-#include "shards/execute/txn/nested_memory.h"
+#include "shards/execute/multi/nested_call.h"
+#include "shards/execute/owner/nested_memory.h"
 #include "shards/execute/txn/txn_borrow.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/undo_log.h"

@@ -1,5 +1,5 @@
 /* escalations.c: a direct-mapped table. A record that seems to last longer than ESCALATIONS_TTL_MS_MAX has expired. */
-#include "shards/execute/txn/escalations.h"
+#include "shards/execute/owner/escalations.h"
 
 #include "core/base/time_units.h"
 #include "shards/runtime/server.h"

@@ -9,7 +9,7 @@
  *       database is flushed or swapped, a key that exists neither before nor after has not changed.
  *
  * WATCH first deletes an already expired key, so any later deletion is a real change. */
-#include "shards/execute/txn/watch.h"
+#include "shards/execute/owner/watch.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"

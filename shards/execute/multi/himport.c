@@ -1,5 +1,5 @@
 /* himport.c: pairs the names of a prepared fieldset with the values of one hash. */
-#include "shards/execute/txn/himport.h"
+#include "shards/execute/multi/himport.h"
 
 #include "core/base/mem.h"
 
