@@ -22,7 +22,7 @@ enum {
     WAIT_STEPS_MAX = 1000000
 };
 
-struct run {
+struct test {
     struct harness h;
     struct node other;
     struct node_options replica_options, other_options;
@@ -36,7 +36,7 @@ struct run {
     steps < WAIT_STEPS_MAX ? (void)harness_step_server(&(run)->h)                                            \
                            : harness_fail(&(run)->h, "never: %s", #condition)
 
-static bool one_in(struct run *run, unsigned n) {
+static bool one_in(struct test *run, unsigned n) {
     return rng_below(&run->h.rng, n) == 0;
 }
 
@@ -49,7 +49,7 @@ static int64_t offset_of(const struct node *node) {
 }
 
 /* Appends the reply to `out`, which may be NULL. */
-static void ask(struct run *run, const struct node *node, const char *command, struct buf *out) {
+static void ask(struct test *run, const struct node *node, const char *command, struct buf *out) {
     struct client c = client_of_port(&run->h, node->port);
     client_command(&c, "%s", command);
     if (client_await(&c) && client_reply(&c, 0).ptr[0] == '-')
@@ -60,7 +60,7 @@ static void ask(struct run *run, const struct node *node, const char *command, s
     client_free(&c);
 }
 
-static struct node_options draw_replica(struct run *run) {
+static struct node_options draw_replica(struct test *run) {
     return (struct node_options){.shards = 1 + (unsigned)rng_below(&run->h.rng, 4),
                                  .is_visiting_on = !one_in(run, 4),
                                  .is_replica = true,
@@ -69,7 +69,7 @@ static struct node_options draw_replica(struct run *run) {
 }
 
 /* True once the primary's replies wait for the replica's stream. */
-static bool is_served(const struct run *run, const struct node *replica) {
+static bool is_served(const struct test *run, const struct node *replica) {
     if (config_replication(&replica->config)->repl_shard_streams)
         return link_of(replica)->has_stream_start;
     REPL_EACH_SESSION(session, run->h.node.server->repl.primary) {
@@ -79,7 +79,7 @@ static bool is_served(const struct run *run, const struct node *replica) {
     return atomic_load(&replica->server->is_link_up);
 }
 
-static void add_other(struct run *run) {
+static void add_other(struct test *run) {
     struct harness *h = &run->h;
     run->other_options = draw_replica(run);
     run->other_options.is_other = true;
@@ -90,7 +90,7 @@ static void add_other(struct run *run) {
 }
 
 /* A firewall forgets an idle stream. The replica must notice that without a write, and connect again. */
-static void forget_stream(struct run *run) {
+static void forget_stream(struct test *run) {
     const struct server *server = run->h.node.server;
     struct io *io = server->shards[rng_below(&run->h.rng, server->shard_count)]->io;
     const struct link *senders = &CONTAINER_OF(io, struct sim_io, base)->senders;
@@ -101,7 +101,7 @@ static void forget_stream(struct run *run) {
     STEP_UNTIL(run, link_of(&run->h.replica)->has_stream_start);
 }
 
-static void set_up(struct run *run, bool has_aof) {
+static void set_up(struct test *run, bool has_aof) {
     struct harness *h = &run->h;
     struct buf push = {0};
     run->replica_options = draw_replica(run);
@@ -131,7 +131,7 @@ static void set_up(struct run *run, bool has_aof) {
 }
 
 /* A stream delivers nothing more. The primary may notice it at its next write. */
-static void cut_stream(struct run *run) {
+static void cut_stream(struct test *run) {
     const struct server *server = run->h.node.server;
     struct io *io = server->shards[rng_below(&run->h.rng, server->shard_count)]->io;
     const struct link *senders = &CONTAINER_OF(io, struct sim_io, base)->senders;
@@ -145,7 +145,7 @@ static void cut_stream(struct run *run) {
     run->is_cut = true;
 }
 
-static void step_clients(struct run *run) {
+static void step_clients(struct test *run) {
     harness_step(&run->h);
     REPL_EACH_SESSION(session, run->h.node.server->repl.primary) {
         if (session->senders == NULL && session->replica.blocked_ms >= 0)
@@ -153,7 +153,7 @@ static void step_clients(struct run *run) {
     }
 }
 
-static void run_clients(struct run *run, bool may_cut) {
+static void run_clients(struct test *run, bool may_cut) {
     for (uint64_t steps = rng_below(&run->h.rng, RUN_STEPS_MAX); steps > 0 && !run->h.has_failed; steps--) {
         step_clients(run);
         if (may_cut && one_in(run, RUN_STEPS_MAX / 4))
@@ -168,21 +168,21 @@ static void stop_thread(struct harness *h, const struct shard *shard) {
 }
 
 /* Stops one thread for good. The others must not promise anything that depends on it. */
-static void run_without_shard(struct run *run, const struct node *node) {
+static void run_without_shard(struct test *run, const struct node *node) {
     struct harness *h = &run->h;
     stop_thread(h, node->server->shards[rng_below(&h->rng, node->server->shard_count)]);
     for (unsigned steps = 0; steps < STALL_STEPS && !h->has_failed; steps++)
         step_clients(run);
 }
 
-static void drop_clients(struct run *run) {
+static void drop_clients(struct test *run) {
     for (unsigned i = 0; i < run->h.client_count; i++)
         client_drop(&run->h.clients[i]);
 }
 
 /* ---- the replica fails ---- */
 
-static void crash_replica(struct run *run) {
+static void crash_replica(struct test *run) {
     struct harness *h = &run->h;
     struct node_options options = run->replica_options;
     bool is_power_cut = one_in(run, 3);
@@ -199,7 +199,7 @@ static void crash_replica(struct run *run) {
 
 /* ---- the primary fails ---- */
 
-static bool has_full_socket(const struct run *run) {
+static bool has_full_socket(const struct test *run) {
     const struct server *server = run->h.node.server;
     for (unsigned i = 0; i < server->shard_count; i++)
         if (server->shards[i]->as_primary->has_unsent)
@@ -215,7 +215,7 @@ static bool has_full_socket(const struct run *run) {
 
 /* A simulated kill resets the link, which discards what is in flight. So the primary first hangs until the replica has
  * what the kernel was given. */
-static void deliver_standard_stream(struct run *run, const struct node *replica) {
+static void deliver_standard_stream(struct test *run, const struct node *replica) {
     const struct server *server = run->h.node.server;
     int64_t offset = INT64_MAX;
     if (config_replication(&replica->config)->repl_shard_streams)
@@ -229,7 +229,7 @@ static void deliver_standard_stream(struct run *run, const struct node *replica)
     STEP_UNTIL(run, offset_of(replica) >= offset);
 }
 
-static void promote(struct run *run, const struct node *node, enum ledger_promise promise) {
+static void promote(struct test *run, const struct node *node, enum ledger_promise promise) {
     bool is_down = link_of(node)->state == REPLICA_LINK_DOWN;
     int64_t offset = offset_of(node);
     ask(run, node, "REPLICAOF NO ONE", NULL);
@@ -240,7 +240,7 @@ static void promote(struct run *run, const struct node *node, enum ledger_promis
 }
 
 /* The other replica must continue with a partial resync. */
-static void follow(struct run *run, const struct node *node, const struct node *primary) {
+static void follow(struct test *run, const struct node *node, const struct node *primary) {
     struct buf ours = {0}, theirs = {0};
     int64_t loaded_ms = node->server->loading->started_ms;
     if (!run->other_options.is_chained)
@@ -260,7 +260,7 @@ static void follow(struct run *run, const struct node *node, const struct node *
     buf_deinit(&theirs);
 }
 
-static void fail_over(struct run *run) {
+static void fail_over(struct test *run) {
     struct harness *h = &run->h;
     const struct node *first = &h->replica, *second = &run->other;
     bool is_sibling = second->is_up && !run->other_options.is_chained;
@@ -289,7 +289,7 @@ static void fail_over(struct run *run) {
         follow(run, second, first);
 }
 
-static void tear_down(struct run *run) {
+static void tear_down(struct test *run) {
     struct node *nodes[] = {&run->h.node, &run->h.replica, &run->other};
     for (size_t i = 0; i < COUNT_OF(nodes); i++) {
         if (nodes[i]->is_up)
@@ -305,7 +305,7 @@ static void tear_down(struct run *run) {
 }
 
 static bool replica_one(uint64_t seed) {
-    struct run run = {0};
+    struct test run = {0};
     struct rng rng;
     bool has_aof = seed % AOF_ONE_IN == 0;
     rng_init(&rng, seed ^ 0x4e911ca);

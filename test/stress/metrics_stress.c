@@ -7,7 +7,7 @@
 
 enum { PORT = 9121, REPLIES = 30 };
 
-struct run {
+struct test {
     struct embedded embedded;
     struct in_addr address;
     atomic_uint reports, samples, batches;
@@ -29,7 +29,7 @@ static bool exchange(int fd, const char *request, struct bytes ending) {
     return is_complete;
 }
 
-static bool fetch(const struct run *run, const char *request, struct bytes ending) {
+static bool fetch(const struct test *run, const char *request, struct bytes ending) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(PORT), .sin_addr = run->address};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (connect(fd, (struct sockaddr *)&address, sizeof address) == 0)
@@ -39,7 +39,7 @@ static bool fetch(const struct run *run, const char *request, struct bytes endin
 }
 
 static void *scrape(void *ctx) {
-    struct run *run = ctx;
+    struct test *run = ctx;
     while (!atomic_load(&run->is_done)) {
         if (fetch(run, "GET /metrics HTTP/1.0\r\n\r\n", BYTES_LIT("{err=\"other\"} 0\n")))
             atomic_fetch_add(&run->reports, 1);
@@ -54,7 +54,7 @@ static void *send_commands(void *ctx) {
     static const char batch[] =
         "HOTKEYS START METRICS 2 CPU NET\r\nMSET a 1 b 2 c 3\r\nRENAME a b\r\nHOTKEYS GET\r\n"
         "MULTI\r\nHOTKEYS STOP\r\nGET c\r\nEXEC\r\nHOTKEYS RESET\r\nCONFIG RESETSTAT\r\nECHO end\r\n";
-    struct run *run = ctx;
+    struct test *run = ctx;
     while (!atomic_load(&run->is_done)) {
         int fd = embedded_connect(&run->embedded);
         if (fd >= 0 && exchange(fd, batch, BYTES_LIT("$3\r\nend\r\n")))
@@ -64,7 +64,7 @@ static void *send_commands(void *ctx) {
     return NULL;
 }
 
-static bool has_enough(struct run *run) {
+static bool has_enough(struct test *run) {
     return atomic_load(&run->reports) >= REPLIES && atomic_load(&run->batches) >= REPLIES &&
            atomic_load(&run->samples) != 0;
 }
@@ -72,8 +72,8 @@ static bool has_enough(struct run *run) {
 /* The address is a loopback address that no other process uses. */
 static bool holds(const char *socket, const char *backend) {
     char lines[128];
-    struct run run = {.embedded = {.socket = socket, .backend = backend, .more_config = lines},
-                      .address = {htonl(127u << 24 | 1u << 23 | (uint32_t)getpid())}};
+    struct test run = {.embedded = {.socket = socket, .backend = backend, .more_config = lines},
+                       .address = {htonl(127u << 24 | 1u << 23 | (uint32_t)getpid())}};
     struct stress_threads threads = {0};
     snprintf(lines, sizeof lines, "metrics-port %d\nmetrics-bind %s\nmetrics-users 2\n", PORT,
              inet_ntoa(run.address));

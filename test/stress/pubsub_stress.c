@@ -12,7 +12,7 @@
 enum { PUBLISHERS = 2, SUBSCRIBERS = 3, CHURNERS = 3, RUN_MS = 1500, BURST = 20, RECEIVED_MAX = 4000 };
 enum { HANG_SECONDS = 30 }; /* the first message may wait for the other clients' backlog */
 
-struct run {
+struct test {
     struct embedded embedded;
     atomic_bool is_done;
     atomic_bool has_failed;
@@ -20,7 +20,7 @@ struct run {
 };
 
 struct client {
-    struct run *run;
+    struct test *run;
     struct rng rng;
     unsigned index;
     int fd;
@@ -180,7 +180,7 @@ static void *churn(void *ctx) {
 }
 
 static bool holds(const char *socket, const char *backend, const char *shards) {
-    struct run run = {.embedded = {.socket = socket, .backend = backend}};
+    struct test run = {.embedded = {.socket = socket, .backend = backend}};
     struct client clients[PUBLISHERS + SUBSCRIBERS + CHURNERS];
     struct stress_threads threads = {0};
     embedded_start(&run.embedded, shards, "no");

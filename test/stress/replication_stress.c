@@ -18,7 +18,7 @@
 enum { WRITERS = 3, CONNECTIONS = 3, REPLICAS = 2, SYNCS = 12, VALUES_PER_SYNC = 600, LINE_BYTES = 256 };
 enum { MARK_BYTES = 40, LARGE_BYTES = 32 << 10, LARGE_ONE_IN = 8 };
 
-struct run {
+struct test {
     struct embedded server;
     atomic_uint next_writer, syncs;
     atomic_bool is_stopping, is_wrong;
@@ -37,7 +37,7 @@ static bool read_until(FILE *conn, const char *prefix, char *line) {
 }
 
 /* Waits until the server has loaded its data. NULL if it is stopping. */
-static FILE *open_conn(struct run *run) {
+static FILE *open_conn(struct test *run) {
     char line[LINE_BYTES];
     for (; !atomic_load(&run->is_stopping); stress_pause()) {
         int fd = embedded_connect(&run->server);
@@ -83,7 +83,7 @@ static void put_request(struct buf *text, struct rng *rng, unsigned writer, unsi
 }
 
 static void *run_writer(void *ctx) {
-    struct run *run = ctx;
+    struct test *run = ctx;
     unsigned writer = atomic_fetch_add(&run->next_writer, 1), value = 0;
     FILE *conns[CONNECTIONS], *conn;
     char line[LINE_BYTES];
@@ -140,7 +140,7 @@ static bool follow_stream(FILE *conn, bool is_diskless) {
 }
 
 static void *run_replica(void *ctx) {
-    struct run *run = ctx;
+    struct test *run = ctx;
     FILE *conn;
     while ((conn = open_conn(run)) != NULL) {
         unsigned kind = atomic_fetch_add(&run->syncs, 1) % 4;
@@ -154,7 +154,7 @@ static void *run_replica(void *ctx) {
 }
 
 static bool is_ordered(const char *socket, const char *shards, const char *appendonly) {
-    struct run run = {.server = {.socket = socket, .backend = "auto"}};
+    struct test run = {.server = {.socket = socket, .backend = "auto"}};
     struct stress_threads threads = {0};
     embedded_start(&run.server, shards, appendonly);
     for (unsigned i = 0; i < WRITERS + REPLICAS; i++)
@@ -194,7 +194,7 @@ static void look_up_hosts([[maybe_unused]] struct shard *shard, struct message *
 }
 
 static bool resolves_hosts(const char *socket) {
-    struct run run = {.server = {.socket = socket, .backend = "auto"}};
+    struct test run = {.server = {.socket = socket, .backend = "auto"}};
     struct lookups lookups = {.message.run = look_up_hosts};
     embedded_start(&run.server, "1", "no");
     fclose(open_conn(&run));

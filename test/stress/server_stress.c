@@ -13,7 +13,7 @@
 enum { CLIENTS = 6, RUN_MS = STRESS_IS_TSAN ? 1500 : 1000, PIPELINE_MAX = 40, LARGE_BYTES = 40000 };
 enum { CACHE_ROUNDS = 100, JOURNAL_ROUNDS = 200, JOURNAL_VALUE_BYTES = 12000 };
 
-struct run {
+struct test {
     struct embedded embedded;
     atomic_bool is_done;
     atomic_bool has_failed;
@@ -22,7 +22,7 @@ struct run {
 };
 
 struct client {
-    struct run *run;
+    struct test *run;
     struct rng rng;
     unsigned index;
     int fd;
@@ -231,7 +231,7 @@ static bool are_values_equal(struct bytes reply) {
 }
 
 /* A cursor's reply is its total with one row, and then its ID. */
-static void note_cursor(struct run *run, struct bytes reply) {
+static void note_cursor(struct test *run, struct bytes reply) {
     struct bytes start = BYTES_LIT("*2\r\n*2\r\n:");
     if (reply.len <= start.len || memcmp(reply.ptr, start.ptr, start.len) != 0)
         return;
@@ -301,7 +301,7 @@ static void *client_main(void *ctx) {
 
 /* Runs under load, then restarts and checks the recovered data. */
 static bool run_and_restart(const char *socket, const char *backend, const char *shards, const char *then) {
-    struct run run = {.embedded = {.socket = socket, .backend = backend}};
+    struct test run = {.embedded = {.socket = socket, .backend = backend}};
     struct client clients[CLIENTS];
     struct stress_threads threads = {0};
     embedded_start(&run.embedded, shards, "yes");
@@ -358,7 +358,7 @@ static void *cache_client_main(void *ctx) {
 /* Eviction across shards: offers, reclaim runs and the shared statistics of allkeys-auto, for maxmemory and for a
  * database whose limit comes and goes. */
 static bool run_cache(const char *socket) {
-    struct run run = {.embedded = {.socket = socket, .backend = "epoll"}};
+    struct test run = {.embedded = {.socket = socket, .backend = "epoll"}};
     struct client clients[CLIENTS];
     struct stress_threads threads = {0};
     embedded_start(&run.embedded, "4", "no");
@@ -395,7 +395,7 @@ static void *journal_client_main(void *ctx) {
 
 /* Concurrent writers under appendfsync always write more than the commit journal holds; then a rewrite replaces it. */
 static bool run_journal(const char *socket) {
-    struct run run = {
+    struct test run = {
         .embedded = {.socket = socket,
                      .backend = "auto",
                      .more_config = "appendfsync always\nappenddirname journal\ndbfilename journal.rdb\n"}};
