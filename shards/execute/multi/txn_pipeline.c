@@ -115,7 +115,7 @@ static unsigned txn_pipeline_run_items(struct exec *x, struct multi_batch *batch
             return i + 1;
         uint64_t before = ticks;
         ticks = cycles_now() - x->begun_ticks;
-        excess_work += turn_excess_work(shard, ticks - before);
+        excess_work += turn_excess_work(shard, turn_own_ticks(shard, ticks - before));
         if (resp_is_dropped(x->out) || turn_is_overlong(shard, ticks) ||
             (!batch->has_few_commands && turn_is_slow(shard, excess_work))) {
             if (i != 0 && txn_pipeline_has_woken(x))

@@ -186,6 +186,7 @@ ATTR_NOINLINE static uint32_t batch_time(const struct shard *shard, struct batch
         timing->ticks = shard->ticks - timing->ticks;
         if (timing->item == at)
             return at + 1;
+        timing->ticks = turn_own_ticks(shard, timing->ticks);
         timing->has_run = batch->results[timing->item].reply_bytes != BATCH_DEFERRED;
     }
     return BATCH_NO_TIMING;

@@ -110,7 +110,7 @@ static bool lock_wait_execute(struct shard *shard, struct deferred *p) {
         effect_reservation_enter(shard, &p->reservation, REPL_PHASE_COMMAND);
         uint64_t begun = shard->ticks = cycles_now();
         is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->lsn);
-        p->ticks = shard->ticks - begun;
+        p->ticks = turn_own_ticks(shard, shard->ticks - begun);
         effect_reservation_leave(shard);
     }
     run_leave(&shard->run, &run);

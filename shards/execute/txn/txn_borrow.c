@@ -607,7 +607,7 @@ static void borrow_run(struct txn_borrow *b) {
                         : is_new         ? fiber_start(b->fiber, borrow_main, b)
                                          : fiber_resume(b->fiber);
     shard->ticks = cycles_now();
-    b->ticks += shard->ticks - begun;
+    b->ticks += turn_own_ticks(shard, shard->ticks - begun);
     if (!has_returned) {
         borrow_leave(b);
         return;

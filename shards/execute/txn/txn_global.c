@@ -273,7 +273,7 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn) {
     must(call_run(host, &(struct call){.request = r, .reply = &txn->reply}) == CALL_DONE);
     shard->ticks = host->ticks;
     txn_retry_swap_random(shard, &txn->random);
-    turn_learn(shard, r, shard->ticks - begun);
+    turn_learn(shard, r, turn_own_ticks(shard, shard->ticks - begun));
     return true;
 }
 

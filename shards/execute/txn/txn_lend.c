@@ -473,7 +473,7 @@ static enum call_result txn_call(struct shard *shard, struct txn_lend *txn) {
     txn_retry_swap_random(shard, &txn->random);
     enum call_result result = call_run(shard, &(struct call){.request = &txn->request, .reply = &txn->reply});
     txn_retry_swap_random(shard, &txn->random);
-    turn_learn(shard, &txn->request, shard->ticks - begun);
+    turn_learn(shard, &txn->request, turn_own_ticks(shard, shard->ticks - begun));
     run_leave(&shard->run, &run);
     return result;
 }

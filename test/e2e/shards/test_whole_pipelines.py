@@ -270,6 +270,12 @@ def test_a_slow_pipeline_is_cut(new_server, divider):
     assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
 
 
+def test_a_pipeline_is_not_cut_for_time_in_which_its_thread_does_not_run(new_server):
+    _, client, _ = start(new_server, {"client-turn-us": 10_000, "enable-debug-command": "yes"}, shards=2)
+    client.pipeline(INCR, *[("MULTI",), ("DEBUG", "SLEEP", 0.02), ("EXEC",)] * 5, *[("PING",)] * 32, INCR)
+    assert counts(client) == (0, 1) and info_dict(client("INFO", "stats"))["interrupted_pipelines"] == "0"
+
+
 def test_a_publish_does_not_wait_for_one_solo_per_earlier_subscription(new_server):
     server, publisher, subscriber = start(new_server, stall.ARGS | {"enable-debug-command": "yes"})
     soloists = [client_on(server, 0) for _ in range(20)]
