@@ -74,6 +74,11 @@ def keep_temporary_files_on_disk():
         tempfile.tempdir = os.environ["TMPDIR"] = "/var/tmp"
 
 
+def ram_directory():
+    """Nodes sync their state files often, which costs less on a tmpfs. Docker's is too small."""
+    return "/dev/shm" if os.path.isdir("/dev/shm") and shutil.disk_usage("/dev/shm").free > 2 << 30 else None
+
+
 def keep_freed_memory():
     """glibc would return each large request or reply to the kernel, and the page faults of the next cost ten times its copy."""
     trim_threshold, mmap_threshold = -1, -3  # <malloc.h>
@@ -116,6 +121,7 @@ def pytest_runtest_protocol(item):
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
     many_shards.forced = None if item.get_closest_marker("own_shards") else item.config.getoption("shards")
+    Server.data_parent = ram_directory() if item.path.parent.name in ("cluster", "replication") else None
 
 
 def pytest_report_header(config):

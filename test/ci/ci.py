@@ -338,8 +338,7 @@ def smoke_tests(preset, tier, matrix, tally):
            "BASALT_TLS": "7",  # about half of the cases
            "BASALT_STOP": "gentle"}
     # Each worker imports every file that it is given, which takes seconds for all of them.
-    candidates = [*sorted(ROOT.glob("test/e2e/**/test_*.py")), ROOT / "test/compat/test_pipelines.py"]
-    files = [str(path.relative_to(ROOT)) for path in candidates if "mark.smoke" in path.read_text()]
+    files = [str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("test/**/test_*.py")) if "mark.smoke" in path.read_text()]
     with sanitizer_logs(preset, tier) as logging:
         pytest(tally, *files, f"--matrix={matrix}", marks=f"smoke and {tier.asan_marks}", env=env | logging)
 
@@ -691,13 +690,13 @@ class Tier:
     asan_labels: str = "unit|corpus"  # the dev stage runs the simulators
     asan_share: str = "0.1"  # like dev_share
     asan_quarantine_mb: int = 16  # until it is full, each allocation takes new pages from the kernel
-    asan_marks: str = "not slow and not long_tier and not long_tools"  # of the smoke tests, which the e2e stage runs too
+    asan_marks: str = "not slow and not long_tier and not long_tools"  # of the smoke tests
     asan_unit_use_after_return: bool = False  # see cmake/tests.cmake
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
     e2e_matrix: int = 1
     e2e_preset: str = "release"
     e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
-    e2e_marks: str = "not long_tier and not long_tools"
+    e2e_marks: str = "(slow or not smoke) and not long_tier and not long_tools"  # the asan stage has the others
     format_arguments: tuple = ("--since", lint.EXEMPT_COMMIT)
     model_arguments: tuple = ()
     tsan_flags: str = "-O0"  # for the compiler: optimising takes longer than the run

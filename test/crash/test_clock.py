@@ -12,7 +12,7 @@ import pytest
 
 from support.placement import client_on, keys_of
 from support.preload import build_library
-from support.resp import encode, info_dict
+from support.resp import encode, info_dict, persistence_info
 from support.resting import wait_for_rest
 from support.server import tool
 from support.wait import wait_for_info, wait_until
@@ -38,10 +38,6 @@ def set_clock(library, tmp_path, monkeypatch):
     monkeypatch.setenv("SHIFTED_CLOCK", str(shift))
     monkeypatch.setenv("LD_PRELOAD", str(library))
     return set_clock
-
-
-def persistence_info(client):
-    return info_dict(client("INFO", "persistence"))
 
 
 @pytest.mark.parametrize("shards", [1, 4])

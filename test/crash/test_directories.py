@@ -18,7 +18,7 @@ from support.cluster import Node
 from support.failpoints import failpoint_program
 from support.mounts import mounted
 from support.preload import build_library
-from support.resp import Error, info_dict
+from support.resp import Error, persistence_info
 from support.server import tool
 from support.wait import let_time_pass, wait_for_info, wait_until
 
@@ -46,12 +46,8 @@ def start(new_server, tmp_path):
     return start
 
 
-def persistence(client):
-    return info_dict(client("INFO", "persistence"))
-
-
 def wait_for_rewrite(client, count=1):
-    wait_until(lambda: int((info := persistence(client))["aof_rewrites"]) >= count and info["aof_rewrite_in_progress"] == "0"
+    wait_until(lambda: int((info := persistence_info(client))["aof_rewrites"]) >= count and info["aof_rewrite_in_progress"] == "0"
                and info["aof_last_bgrewrite_status"] == "ok")
 
 
@@ -240,7 +236,7 @@ def test_without_a_directory_writes_and_shutdown_are_refused_until_it_exists(sta
     server.process.send_signal(signal.SIGTERM)
     wait_until(lambda: "can't exit" in server.log())
     assert "No such file or directory" in wait_for_misconf(client)
-    assert persistence(client)["aof_last_write_status"] == "err" and client("DBSIZE") == KEYS
+    assert persistence_info(client)["aof_last_write_status"] == "err" and client("DBSIZE") == KEYS
     (tmp_path / "data").mkdir()
     assert server.terminate() == 0
     assert server.start().client()("DBSIZE") == KEYS
@@ -472,7 +468,7 @@ def test_a_rewrite_does_not_list_a_file_that_was_taken_from_it(start, tmp_path, 
     old = set((directory := tmp_path / "data/appendonlydir").iterdir())
     with held_rewrite(client, failpoint):
         change(min(set(directory.glob(pattern)) - old))
-    assert persistence(client)["aof_last_bgrewrite_status"] == "err"
+    assert persistence_info(client)["aof_last_bgrewrite_status"] == "err"
     fill(client, KEYS)
     assert keys_after_kill(server) == 2 * KEYS
 
@@ -493,7 +489,7 @@ def test_a_snapshot_that_is_emptied_while_it_is_written_does_not_replace_the_old
     os.truncate(path, 0)
     assert client("CONFIG", "SET", "rdb-key-save-delay", 0) == "OK"
     wait_for_info(client, "persistence", running, "0")
-    assert persistence(client)[status] == "err"
+    assert persistence_info(client)[status] == "err"
     assert keys_after_kill(server) == KEYS
 
 
@@ -502,7 +498,7 @@ def test_a_rewrite_without_appendonly_keeps_the_old_files_if_a_new_one_is_delete
     assert client("CONFIG", "SET", "appendonly", "no") == "OK"
     with held_rewrite(client, "base_fsync"):
         min(tmp_path.glob("data/appendonlydir/*.seg.tmp")).unlink()
-    assert persistence(client)["aof_last_bgrewrite_status"] == "err" and keys_after_kill(server) == KEYS
+    assert persistence_info(client)["aof_last_bgrewrite_status"] == "err" and keys_after_kill(server) == KEYS
 
 
 def test_a_rewrite_that_finds_the_directory_deleted_starts_the_repair_itself(start, tmp_path):

@@ -9,9 +9,9 @@ import pytest
 
 from support.no_reply import has_no_reply, send_and_confirm
 from support.cluster import Node
-from support.failpoints import failpoint_program, hits, persistence_info
+from support.failpoints import failpoint_program, hits
 from support.replication import RawReplica
-from support.resp import Error
+from support.resp import Error, persistence_info
 from support.wait import wait_until
 
 AOF = ({"appendonly": "yes"}, "AOF", "aof_last_write_status", "aof_pending_io_ms")

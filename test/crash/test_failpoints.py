@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from support.no_reply import has_no_reply, send_and_confirm
-from support.failpoints import failpoint_program, persistence_info
-from support.resp import Closed, Error, info_dict
+from support.failpoints import failpoint_program
+from support.resp import Closed, Error, info_dict, persistence_info
 from support.wait import wait_until
 
 CONFIGURATIONS = list(itertools.product((2, 7, 1), ("io_uring", "epoll")))

@@ -9,7 +9,7 @@ import pytest
 
 from support.mounts import mounted
 from support.placement import keys_of
-from support.resp import info_dict
+from support.resp import persistence_info
 from support.wait import let_time_pass, wait_until
 
 SPARE_BYTES = 4 << 20
@@ -20,10 +20,6 @@ VALUE = "v" * 20000
 def data_dir(tmp_path):
     with mounted("-t", "tmpfs", "-o", "size=8m", "tmpfs", tmp_path):
         yield tmp_path
-
-
-def persistence_info(client):
-    return info_dict(client("INFO", "persistence"))
 
 
 def fill(client, observer):

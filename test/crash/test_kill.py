@@ -13,9 +13,9 @@ import pytest
 from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
 from flash_crashes import BUSY_TIER, crash_repeatedly
 from write_model import PipelineWriter, Model, contents, keys_with_prefix, prefix_length
-from support.resp import Client, Closed, encode
+from support.resp import Client, encode
 from support.server import ServerDied
-from support.wait import let_time_pass, wait_for_info, wait_until
+from support.wait import let_time_pass, wait_until
 
 # By fsync policy: the workloads, client count and seconds before the kill that best expose the injected bugs.
 # Bug 4 needs a read of a write that is not yet durable, hence many clients. Bug 5 needs an epoch marker under load.
@@ -135,7 +135,7 @@ def test_graceful_shutdown_under_load_loses_nothing(new_server, seed, policy, ho
         else:
             with Client(server.port) as client:
                 client.send("SHUTDOWN")
-                client.is_closed(10)
+                client.is_closed()
             assert server.wait_for_exit() == 0
         for writer in writers:
             writer.join(20)
@@ -181,24 +181,11 @@ def test_every_kind_of_write_survives_a_restart(new_server, policy):
         assert dump_dataset(server.client()) == before
 
 
-def test_a_large_value_survives_a_restart(new_server):
-    server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
-    client = server.client(timeout=60)
-    value = bytes(range(256)) * 20000
-    client("SET", "large", value)
-    client("SETBIT", "sparse", 8 * 1000000, 1)
-    server.kill()
-    server.start(shards=7)
-    client = server.client(timeout=60)
-    assert client("GET", "large") == value
-    assert client("STRLEN", "sparse") == 1000001
-
-
-def test_binary_keys_and_values_survive_a_restart(new_server):
+def test_binary_and_large_values_survive_a_restart(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client()
     pairs = {bytes([i, 13, 10, 255 - i]): b"*3\r\n$3\r\nDEL\r\n#E 1 2\r\n" + bytes([i]) for i in range(256)}
-    pairs[b""] = b""
+    pairs |= {b"": b"", b"large": bytes(range(256)) * 20000}
     for key, value in pairs.items():
         client("SET", key, value)
     server.kill()
@@ -262,37 +249,3 @@ def test_a_dataset_at_maxmemory_is_fully_recovered(new_server):
             client("CONFIG", "SET", "maxmemory", "0")
             assert client("SET", "key0", "v") == "OK"
             assert client("WAITAOF", 1, 0, 0) == [1, 0]
-
-
-def test_aof_can_be_enabled_at_runtime(new_server):
-    server = new_server(shards=2, args={"appendonly": "no"})
-    client = server.client()
-    client("SET", "before", "v")
-    assert client("CONFIG", "SET", "appendonly", "yes") == "OK"
-    client("SET", "after", "v")
-    wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
-    assert server.terminate() == 0
-    server.start(args={"appendonly": "yes"})
-    assert server.client()("MGET", "before", "after") == [b"v", b"v"]
-
-
-def test_clients_never_see_partial_data_during_loading(new_server):
-    server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "no"})
-    client = server.client(timeout=60)
-    for begin in range(0, 60000, 1000):
-        client.pipeline(*[("SET", f"key:{i}", "v" * 50) for i in range(begin, begin + 1000)])
-    assert server.terminate() == 0
-    server.start(wait=False)
-    replies = set()
-    deadline = time.monotonic() + 20
-    while time.monotonic() < deadline:
-        try:
-            with Client(server.port, timeout=20) as early:
-                reply = early("GET", "key:59999")
-        except (OSError, Closed):
-            continue
-        replies.add(reply if isinstance(reply, bytes) else str(reply).split(" ")[0])
-        if reply == b"v" * 50:
-            break
-    assert replies <= {b"v" * 50, "LOADING"}, replies
-    assert server.client()("DBSIZE") == 60000

@@ -7,7 +7,7 @@ lowered limits of the encodings. Peers run with `sanitize-dump-payload yes`. A f
 import contextlib
 import shutil
 
-from support.resp import Error, info_dict
+from support.resp import Error, info_dict, pairs
 from support.server import Server, is_redis
 from support.wait import wait_until
 
@@ -26,10 +26,6 @@ SETTINGS = {
     "lowered": listpack_limits(0, 0) | {"list-max-listpack-size": 1, "list-compress-depth": 1, "set-max-intset-entries": 0,
                                         "stream-node-max-entries": 1, "hll-sparse-max-bytes": 0},
 }
-
-
-def pairs(reply):
-    return dict(zip(reply[::2], reply[1::2]))
 
 
 def scores(reply):

@@ -22,6 +22,7 @@ explore() {
     level=-O0 # optimising takes longer than a short search
     [ "$expect" = found ] || [ "$tier" != long ] || level=-O1
     storage=-DCOLLAPSE table=-w24
+    [ "$tier" = long ] || storage=-UCOLLAPSE table=-w22 # the states of a short search fit without compression
     [ "$expect" != bitstate ] || storage=-DBITSTATE table=-w29
     detail=
     if (cd "$dir" && spin -a "$@" "$model" && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY "$storage" -o pan pan.c) >"$dir/build" 2>&1; then

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from support.resp import info_dict
 from support.server import ROOT
 
 
@@ -19,7 +18,3 @@ def failpoint_program():
 
 def hits(client, point):
     return dict(client("DEBUG", "FAILPOINT"))[point.encode()]
-
-
-def persistence_info(client):
-    return info_dict(client("INFO", "persistence"))

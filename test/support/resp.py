@@ -355,6 +355,19 @@ def info_number(client, field):
     return int(info_dict(client("INFO"))[field])
 
 
+def used_memory(client):
+    return int(info_dict(client("INFO", "memory"))["used_memory"])
+
+
+def persistence_info(client):
+    return info_dict(client("INFO", "persistence"))
+
+
+def pairs(reply):
+    """A map of RESP2 or RESP3 as a dictionary."""
+    return dict(reply) if isinstance(reply, Map) else dict(zip(reply[::2], reply[1::2]))
+
+
 def quote(args):
     """A command as one line, for messages."""
     return " ".join(shlex.quote(a.decode("latin-1") if isinstance(a, bytes) else str(a)) for a in args)

@@ -131,6 +131,8 @@ class Server:
     which each start gets a new directory. A test that wants to keep the directory puts `flash-dir` in `args` instead.
     With an empty `tier`, neither --flash nor --compress applies."""
 
+    data_parent = None  # of new data directories; by default the temporary directory
+
     def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False, tls=False,
                  config_file=None, tier=None):
         self.config_file = config_file
@@ -144,7 +146,7 @@ class Server:
         self.flash_dir = None
         self.follows_compress = "compress" in cold.modes and tier != {}
         self.owns_data_dir = data_dir is None
-        self.data_dir = Path(data_dir or tempfile.mkdtemp(prefix="basalt-test-"))
+        self.data_dir = Path(data_dir or tempfile.mkdtemp(prefix="basalt-test-", dir=self.data_parent))
         self.unix_path = str(self.data_dir / "sock") if unix else None
         self.has_tls = tls
         self.port = self.tls_port = None

@@ -3,6 +3,7 @@
 A time limit here only turns a hang into a failure; it is never the behaviour under test.
 """
 
+import contextlib
 import signal
 import time
 from pathlib import Path
@@ -79,3 +80,13 @@ def suspend(process):
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     while process.poll() is None and not all(map(is_stopped, threads_of(process))):
         assert time.monotonic() < deadline, "a thread still runs after SIGSTOP"
+
+
+@contextlib.contextmanager
+def suspended(server):
+    """What is sent in this context arrives in one iteration of the event loop."""
+    suspend(server.process)
+    try:
+        yield
+    finally:
+        server.process.send_signal(signal.SIGCONT)

@@ -6,7 +6,7 @@ import pytest
 
 from support import stall
 from support.placement import client_on, keys_of
-from support.resp import Push, info_dict
+from support.resp import Push, info_dict, used_memory
 from support.wait import let_time_pass, wait_until
 
 pytestmark = pytest.mark.smoke
@@ -246,10 +246,6 @@ def track_names(server, count, length):
     for first in range(0, count, 500):
         reader("MGET", *(str(number).zfill(length) for number in range(first, min(first + 500, count))))
     return reader
-
-
-def used_memory(client):
-    return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
 @pytest.mark.axes("count", "length")

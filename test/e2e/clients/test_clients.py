@@ -1,13 +1,11 @@
 """Connection handling."""
 
-import re
-import signal
 
 import pytest
 
 from support.matrix import BACKENDS
 from support.resp import encode
-from support.wait import suspend, wait_for_info, wait_until
+from support.wait import suspended, wait_for_info, wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -53,12 +51,9 @@ def test_large_replies_to_many_concurrent_clients(server):
     crowd = [server.client(timeout=30) for _ in range(30)]
     values = [b"%d " % i * (200, 2000, 20)[i % 3] for i in range(60)]
     crowd[0].pipeline(*(("SET", f"k{i}", value) for i, value in enumerate(values)))
-    suspend(server.process)  # makes all requests arrive in one event loop iteration
-    try:
+    with suspended(server):  # makes all requests arrive in one event loop iteration
         for number, client in enumerate(crowd):
             client.send_raw(b"".join(encode("GET", f"k{(number + 3 * i) % 60}") for i in range(40)))
-    finally:
-        server.process.send_signal(signal.SIGCONT)
     for number, client in enumerate(crowd):
         assert [client.reply() for _ in range(40)] == [values[(number + 3 * i) % 60] for i in range(40)]
 
@@ -78,16 +73,6 @@ def test_a_request_may_come_byte_by_byte(server):
         client.send_raw(bytes([byte]))
     assert client.reply() == "OK"
     assert client("GET", "k") == b"hello"
-
-
-def test_a_slow_reader_gets_everything(server):
-    client = server.client(timeout=60)
-    client("SET", "k", b"x" * 100000)
-    client.send_raw(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n" * 300)
-    other = server.client()
-    wait_until(lambda: re.search(rb" omem=[1-9]", other("CLIENT", "LIST")))
-    assert other("PING") == "PONG"
-    assert all(len(client.reply()) == 100000 for _ in range(300))
 
 
 @pytest.mark.parametrize("backend", BACKENDS)

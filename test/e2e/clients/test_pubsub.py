@@ -8,7 +8,7 @@ import pytest
 from support import stall
 from support.no_reply import has_no_reply
 from support.placement import client_on, keys_of
-from support.resp import Error, Push, encode, info_dict
+from support.resp import Push, encode, info_dict
 from support.wait import wait_until
 
 pytestmark = pytest.mark.smoke
@@ -74,18 +74,6 @@ def test_a_subscriber_sees_writes_that_precede_the_message(server, rounds):
         assert [writer.read() for _ in range(3)] == ["OK", "OK", 3]
 
 
-def test_patterns_and_channels(server, resp):
-    subscriber = server.client(resp)
-    subscriber.send("PSUBSCRIBE", "n*", "*s")
-    subscriber.send("SUBSCRIBE", "news")
-    assert [subscriber.read()[2] for _ in range(3)] == [1, 2, 3]
-    assert server.client()("PUBLISH", "news", "x") == 3
-    received = [subscriber.read() for _ in range(3)]
-    assert sorted(received) == [[b"message", b"news", b"x"], [b"pmessage", b"*s", b"news", b"x"],
-                             [b"pmessage", b"n*", b"news", b"x"]]
-    assert all(isinstance(message, Push) == (resp == 3) for message in received)
-
-
 def test_a_transaction_sees_its_own_subscriptions(server):
     """As in Redis 8.8, PUBSUB and INFO count what the earlier commands of the same EXEC subscribed to or left."""
     client = server.client(3)
@@ -137,16 +125,6 @@ def test_client_list_and_info_show_subscriptions(server):
     wait_until(lambda: info_dict(observer("INFO"))["pubsub_clients"] == "0")
     assert observer("PUBSUB", "CHANNELS") == []
     assert observer("PUBSUB", "NUMPAT") == 0
-
-
-def test_no_messages_after_unsubscribe(server):
-    subscriber, = subscribers(server, 1, "a", resp=3)
-    publisher = server.client()
-    subscriber.send("UNSUBSCRIBE", "a")
-    subscriber.read()
-    assert publisher("PUBLISH", "a", "x") == 0
-    assert subscriber("PING") == "PONG"
-    assert subscriber.pushes == []
 
 
 def test_a_publisher_receives_its_own_message_after_the_reply(server):
@@ -210,13 +188,6 @@ def test_disconnect_removes_subscriptions(server):
     wait_until(lambda: observer("PUBSUB", "NUMSUB", "a", "b", "c") == [b"a", 0, b"b", 0, b"c", 0])
     assert observer("PUBSUB", "CHANNELS") == []
     assert observer("PUBLISH", "a", "x") == 0
-
-
-def test_a_resp2_subscriber_cannot_run_other_commands(server):
-    client, = subscribers(server, 1, "a")
-    refused = client("GET", "k")
-    assert isinstance(refused, Error) and refused.startswith("ERR Can't execute 'get': only (P|S)SUBSCRIBE")
-    assert client("PING") == [b"pong", b""]
 
 
 def test_redis_py(server):

@@ -3,12 +3,11 @@
 Redis 8.12 runs all that one read delivers in a row (networking.c, readQueryFromClient). The server is suspended while the
 clients send, so each has its pipeline waiting when the first one runs."""
 
-import signal
 
 import pytest
 from support.placement import client_on, keys_of
 from support.resp import Error, encode
-from support.wait import suspend
+from support.wait import suspended
 
 SHARDS = 4
 HERE, THERE, YONDER = (keys_of(shard, SHARDS)[0] for shard in range(3))
@@ -36,12 +35,9 @@ BETWEEN = {
 def run_together(server, pipelines):
     """Returns the replies to each pipeline. All come from new connections on shard 0."""
     clients = [client_on(server, 0) for _ in pipelines]
-    suspend(server.process)
-    try:
+    with suspended(server):
         for client, commands in zip(clients, pipelines, strict=True):
             client.send_raw(b"".join(encode(*command) for command in commands))
-    finally:
-        server.process.send_signal(signal.SIGCONT)
     return [[client.reply() for _ in commands] for client, commands in zip(clients, pipelines, strict=True)]
 
 

@@ -6,7 +6,6 @@ of execution does not depend on how fast they are."""
 
 import contextlib
 import itertools
-import signal
 import socket
 
 import pytest
@@ -14,7 +13,7 @@ import pytest
 from support import stall
 from support.placement import client_on, keys_of
 from support.resp import encode, info_dict
-from support.wait import suspend, wait_until
+from support.wait import suspended, wait_until
 
 TURN_US = 20  # a slow command takes longer in any build, so each turn has one
 MEMBERS = 3000
@@ -22,15 +21,6 @@ PAIRS = 60
 ARGS = {"client-turn-us": TURN_US, "move-clients": "no"}
 TRANSPORTS = {"io_uring": {}, "epoll": {"backend": "epoll"}, "tls": {"tls": True}}
 SCRIPT = "redis.call('SINTERCARD', 2, KEYS[1], KEYS[1])"
-
-
-@contextlib.contextmanager
-def suspended(server):
-    suspend(server.process)
-    try:
-        yield
-    finally:
-        server.process.send_signal(signal.SIGCONT)
 
 
 def make_set(server, shard):

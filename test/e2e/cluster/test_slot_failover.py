@@ -1,7 +1,6 @@
 """A change of slot ownership is a replicated write: it survives the failover of either side (cluster/gossip/moves.c)."""
 
 import contextlib
-import signal
 
 import pytest
 
@@ -11,7 +10,7 @@ from support.replication import NEWER_PEERS, info
 from support.resp import Error
 from support.server import REDIS
 from support.slot_migration import KEYS, start, start_until, status, stored_keys, wait_for_state  # noqa: F401
-from support.wait import let_time_pass, suspend, wait_until
+from support.wait import let_time_pass, suspended, wait_until
 
 VALKEY = [peer for peer in NEWER_PEERS if peer.endswith("valkey-server")][:1]
 SLOT = 3300  # of {b}
@@ -49,11 +48,8 @@ def deaf(node):
 
 @contextlib.contextmanager
 def stopped(node):
-    suspend(node.server.process)
-    try:
+    with suspended(node.server):
         yield
-    finally:
-        node.server.process.send_signal(signal.SIGCONT)
 
 
 # ---- key by key ----

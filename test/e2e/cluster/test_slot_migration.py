@@ -1,7 +1,6 @@
 """Atomic slot migration (CLUSTER MIGRATION). The protocol and the replies are those of Redis 8.8.0."""
 
 import os
-import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,7 +16,7 @@ from support.sample_data import describe, fill, pairs
 from support.script_limits import MB, described, exceed_each_limit
 from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle
 from support.slot_migration import KEYS, SLOTS, start, start_until, status, stored_keys, wait_for_state  # noqa: F401
-from support.wait import suspend, wait_until
+from support.wait import suspended, wait_until
 
 REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
 VALKEY = [peer for peer in NEWER_PEERS if peer.endswith("valkey-server")][:1]
@@ -159,13 +158,10 @@ def test_a_replica_that_syncs_during_an_import_hides_and_deletes_its_keys(new_se
 def test_under_min_replicas_to_ack_slots_move_once_a_replica_has_their_keys(new_server):
     source, dest, _, replica = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000})
     wait_until(lambda: source("SET", "{b}", 1) == dest("SET", "{a}", 1) == "OK")
-    suspend(replica.server.process)
-    try:
+    with suspended(replica.server):
         start(dest)
         wait_until(lambda: info(dest, "held_replies") != "0")
         assert status(dest)["state"] != "completed"
-    finally:
-        replica.server.process.send_signal(signal.SIGCONT)
     wait_for_state(dest, "completed")
     assert stored_keys(replica) == 2
 

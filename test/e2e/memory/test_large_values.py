@@ -9,7 +9,7 @@ import re
 import pytest
 
 from support.memory import growth_below
-from support.resp import encode, info_dict
+from support.resp import encode, info_number
 from support.wait import wait_until
 
 MB = 1 << 20
@@ -20,10 +20,6 @@ KEYS = ("b", "c", "d", "a")  # one in each quarter of the slots
 def fresh(request, new_server):
     """A server without free memory from earlier tests."""
     return new_server(shards=request.param[0], backend=request.param[1])
-
-
-def info(client, field):
-    return int(info_dict(client("INFO"))[field])
 
 
 def client_field(control, number, field):
@@ -51,7 +47,7 @@ def test_unread_strings_take_no_memory(fresh):
     with growth_below(fresh, 10 * MB):
         for requests in (gets, encode("MGET", *KEYS * 75), b"MULTI\r\n" + gets + b"EXEC\r\n"):
             expect_disconnect(fresh, control, requests)
-    assert info(control, "client_output_buffer_limit_disconnections") == 3
+    assert info_number(control, "client_output_buffer_limit_disconnections") == 3
 
 
 def test_pipelined_reads_of_distinct_values_take_no_memory(fresh):
@@ -61,7 +57,7 @@ def test_pipelined_reads_of_distinct_values_take_no_memory(fresh):
         control("SETRANGE", i, MB, i)
     with growth_below(fresh, 10 * MB):
         reader.send_raw(b"".join(encode("GET", i) for i in range(48)))
-        wait_until(lambda: info(control, "keyspace_hits") > 0)
+        wait_until(lambda: info_number(control, "keyspace_hits") > 0)
         for i in range(48):
             assert reader.read() == bytes(MB) + b"%d" % i
 
@@ -73,7 +69,7 @@ def test_maxmemory_clients_bounds_the_replies_of_all_shards(fresh):
     control("CONFIG", "SET", "maxmemory-clients", "16mb")
     with growth_below(fresh, 48 * MB):
         expect_disconnect(fresh, control, each_key("LRANGE", 0, -1, count=600))
-    assert info(control, "evicted_clients") == 1
+    assert info_number(control, "evicted_clients") == 1
 
 
 def test_values_that_replies_share_with_keys_are_not_memory_of_the_client(fresh):
@@ -90,8 +86,8 @@ def test_a_deleted_value_is_memory_of_the_client_that_has_not_read_it(fresh):
     control.pipeline(("SETRANGE", "k", 4 * MB, "x"), "CONFIG SET maxmemory-clients 1mb")
     reader.send("MGET", *["k"] * 20)
     reader.receive()
-    assert info(control, "evicted_clients") == 0 and control("DEL", "k") == 1
-    wait_until(lambda: info(control, "evicted_clients") == 1)
+    assert info_number(control, "evicted_clients") == 0 and control("DEL", "k") == 1
+    wait_until(lambda: info_number(control, "evicted_clients") == 1)
 
 
 def test_a_reply_stops_growing_at_the_hard_limit(fresh):
@@ -131,13 +127,13 @@ def test_readers_of_one_value_evict_nothing(fresh):
     with growth_below(fresh, 8 * MB):
         for _ in range(25):
             fresh.client().send("GET", "big")
-        wait_until(lambda: info(control, "keyspace_hits") == 25)
-        wait_until(lambda: info(control, "client_recent_max_output_buffer") > MB)
+        wait_until(lambda: info_number(control, "keyspace_hits") == 25)
+        wait_until(lambda: info_number(control, "client_recent_max_output_buffer") > MB)
     assert control("SET", "one", "more") == "OK"
     assert control("DBSIZE") == 3002
-    assert info(control, "mem_clients_normal") < 4 * MB
+    assert info_number(control, "mem_clients_normal") < 4 * MB
     control("DEL", "big")  # now the readers keep it alive
-    wait_until(lambda: 11 * MB < info(control, "mem_clients_normal") < 20 * MB)
+    wait_until(lambda: 11 * MB < info_number(control, "mem_clients_normal") < 20 * MB)
 
 
 @pytest.mark.axes("command")
@@ -174,13 +170,13 @@ def test_subscribers_share_a_message(fresh):
 
 def test_a_length_header_reserves_nothing(fresh):
     control = fresh.client()
-    before = info(control, "used_memory")
+    before = info_number(control, "used_memory")
     with growth_below(fresh, 20 * MB):
         for client in [fresh.client() for _ in range(20)]:
             number = client("CLIENT", "ID")
             client.send_raw(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000000\r\n" + b"x" * 100)
             wait_until(lambda: client_field(control, number, "qbuf") == 100)
-    assert info(control, "used_memory") - before < MB
+    assert info_number(control, "used_memory") - before < MB
 
 
 def test_large_arguments_count_together_towards_the_query_limit(server):

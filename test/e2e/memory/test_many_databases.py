@@ -2,12 +2,8 @@
 
 import pytest
 
-from support.resp import info_dict
+from support.resp import info_dict, used_memory
 from support.wait import wait_until
-
-
-def used_bytes(client):
-    return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
 def in_databases(client, databases, commands):
@@ -20,7 +16,7 @@ def test_the_keys_of_500_small_databases_fit_on_64_shards(new_server, tiered):
     client = new_server(shards=64, args={"databases": 500, "maxmemory-policy": "allkeys-lru"}, tier={}).client()
     writes, count = [("SET", f"key:{i}", "x" * 50, "EX", 10000) for i in range(200)], tiered(50, 500)
     in_databases(client, [0], writes)
-    base = used_bytes(client)
+    base = used_memory(client)
     assert client("CONFIG", "SET", "maxmemory", base + ((32 << 20) - base) * count // 500) == "OK"
     for first in range(0, count, 10):
         assert in_databases(client, range(first, first + 10), writes) == {"OK"}
@@ -33,10 +29,10 @@ def test_the_keys_of_500_small_databases_fit_on_64_shards(new_server, tiered):
 def test_an_emptied_database_gives_its_memory_back(new_server, removal):
     """In Redis 8.8.0, the tables of a database shrink with its keys."""
     client = new_server(shards=2, args={"databases": 1000}).client()
-    before = used_bytes(client)
+    before = used_memory(client)
     assert in_databases(client, range(1000), [("SET", "key", 1)]) == {"OK"}
     assert in_databases(client, range(1000), [removal]) == {"OK", 1}
-    wait_until(lambda: used_bytes(client) - before < 200_000)
+    wait_until(lambda: used_memory(client) - before < 200_000)
     assert in_databases(client, range(1000), [("INCR", "key")]) == {"OK", 1}
 
 
@@ -44,7 +40,7 @@ def test_an_emptied_database_gives_its_memory_back(new_server, removal):
 def test_a_cache_accepts_writes_to_more_databases_than_fit(new_server, shards):
     """Redis 8.8.0 evicts the older keys and refuses no write."""
     client = new_server(shards=shards, args={"databases": 4000, "maxmemory-policy": "allkeys-lru"}, tier={}).client()
-    assert client("CONFIG", "SET", "maxmemory", used_bytes(client) + (1 << 20)) == "OK"
+    assert client("CONFIG", "SET", "maxmemory", used_memory(client) + (1 << 20)) == "OK"
     for first in range(0, 4000, 100):
         assert in_databases(client, range(first, first + 100), [("SET", "key", 1)]) == {"OK"}
     assert len(info_dict(client("INFO", "keyspace"))) > 1000

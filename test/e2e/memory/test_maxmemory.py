@@ -3,7 +3,7 @@
 import pytest
 
 from support.placement import keys_of, shard_of
-from support.resp import Error, encode, info_dict
+from support.resp import Error, encode, used_memory
 
 pytestmark = pytest.mark.parametrize("server", [(n, io) for n in (1, 4, 16) for io in ("io_uring", "epoll")],
                                      indirect=True, ids=lambda pair: f"{pair[0]}-{pair[1]}")
@@ -25,10 +25,6 @@ WRITES = {
     "script with new keys": lambda i: [("EVAL", "return redis.call('SETRANGE', KEYS[1], 50000, 'x')", 2, f"{{a}}{i}", f"{{b}}{i}")],
     "undeclared key": lambda i: [("EVAL", "return redis.call('RPUSH', 'a', ARGV[1])", 0, VALUE)],
 }
-
-
-def used_memory(client):
-    return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
 def limit(client, policy, extra):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.resp import Error, info_dict
+from support.resp import Error, info_dict, used_memory
 from support.wait import let_time_pass, wait_for_info, wait_until
 
 # These tests are slow, so cover each shard count and backend without the full matrix.
@@ -10,10 +10,6 @@ pytestmark = pytest.mark.parametrize("server", [(1, "io_uring"), (2, "epoll"), (
                                      ids=lambda pair: f"{pair[0]}-{pair[1]}")
 
 VALUE = "x" * 1000
-
-
-def used_memory(client):
-    return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
 def limit_near_usage(client, extra):
@@ -106,15 +102,6 @@ def test_lru_evicts_idle_keys_first(client):
     fill(client, "new", 3000)
     assert client("DBSIZE") < 6050
     assert client("EXISTS", *hot) >= 45
-
-
-def test_memory_usage_grows_with_the_value(client):
-    client("SET", "small", "x")
-    client("SET", "large", "x" * 100000)
-    small, large = client("MEMORY", "USAGE", "small"), client("MEMORY", "USAGE", "large")
-    assert 16 <= small < 300
-    assert 100000 <= large < 140000
-    assert client("MEMORY", "USAGE", "missing") is None
 
 
 def test_a_new_limit_evicts_without_waiting_for_a_write(client):

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from support.memory import has_sanitizer
-from support.resp import info_dict
+from support.resp import info_dict, used_memory
 from support.wait import wait_until
 
 MB = 1 << 20
@@ -78,10 +78,6 @@ def test_empty_shards_are_small_and_take_no_room_from_the_keys(start):
     assert client("DBSIZE") >= 28500
 
 
-def used_bytes(client):
-    return int(info_dict(client("INFO", "memory"))["used_memory"])
-
-
 @pytest.mark.axes("args")
 @pytest.mark.parametrize("args", [{"appendonly": "yes"}, {"cluster-enabled": "yes"}], ids=["aof", "cluster"])
 def test_a_feature_neither_takes_nor_hides_memory_on_each_shard(start, args):
@@ -90,18 +86,18 @@ def test_a_feature_neither_takes_nor_hides_memory_on_each_shard(start, args):
         client.do("CLUSTER ADDSLOTSRANGE 0 16383")
         wait_until(lambda: b"cluster_state:ok" in client.do("CLUSTER INFO"))
     assert set(client.pipeline(*(("SET", i, bytes(1000)) for i in range(1000)))) == {"OK"}
-    assert client("DBSIZE") == 1000 and MB < used_bytes(client) < 3 * MB
+    assert client("DBSIZE") == 1000 and MB < used_memory(client) < 3 * MB
     assert client.pipeline("CONFIG SET cluster-slot-stats-enabled mem", "FLUSHALL SYNC") == ["OK", "OK"]
-    wait_until(lambda: 0 < used_bytes(client) < 2 * MB)
+    wait_until(lambda: 0 < used_memory(client) < 2 * MB)
 
 
 def test_the_first_documents_of_an_index_take_little_on_each_shard(start):
     client = start(64, 0).client()
     client.pipeline(*(f"FT.CREATE {i} SCHEMA text TEXT tag TAG" for i in range(10)))
-    before = used_bytes(client)
+    before = used_memory(client)
     client.pipeline(*(f"HSET {i} text running tag a" for i in range(200)))
     assert [client.do(f"FT.SEARCH {i} run LIMIT 0 0") for i in range(10)] == [[200]] * 10
-    assert used_bytes(client) - before < 10 * 64 * 4000
+    assert used_memory(client) - before < 10 * 64 * 4000
 
 
 @pytest.mark.own_shards("expects a certain number of shards, streams, ports or segments")
@@ -116,12 +112,12 @@ def test_the_default_shard_count_respects_maxmemory(new_server):
 def test_small_databases_with_limits_take_little(start, at_start):
     count, empty = 200, start(64, 0, databases=200)
     limits = " ".join(f"{db} 10mb allkeys-auto" for db in range(count))
-    before = used_bytes(empty.client())
+    before = used_memory(empty.client())
     server = start(64, 0, databases=count, **{"db-maxmemory": limits.split()}) if at_start else empty
     client = server.client()
     assert client("CONFIG", "SET", "db-maxmemory", limits) == "OK"
     client.pipeline(*(command for db in range(count) for command in (("SELECT", db), "SET k v", "GET k")))
-    assert used_bytes(client) - before < count * 64 * 1600
+    assert used_memory(client) - before < count * 64 * 1600
 
 
 @pytest.mark.fails_with_many_shards("the fixed memory of the shards exceeds the test's bound")

@@ -214,7 +214,7 @@ def test_memory_doctor_does_not_analyze_a_new_server(new_server, resp):
 
 def test_memory_usage_and_purge(client):
     client("SET", "k", "v" * 1000)
-    assert client("MEMORY", "USAGE", "k") >= 1000
+    assert 1000 <= client("MEMORY", "USAGE", "k") < 1400
     assert client("MEMORY", "USAGE", "absent") is None
     assert client("MEMORY", "PURGE") == "OK"
     assert len(client("MEMORY", "MALLOC-STATS")) > 50

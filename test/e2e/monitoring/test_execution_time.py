@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from support.resp import Error, info_dict, split_line
+from support.resp import Error, info_dict, pairs, split_line
 from support.server import Server
 from support.wait import let_time_pass, wait_for_info
 
@@ -26,10 +26,6 @@ def admin(node):
     client.pipeline("CONFIG SET save '' latency-monitor-threshold 1", "FLUSHALL", "SADD a 1 2", "SADD b 2 3", "RPUSH list 2 1")
     yield client
     node.close_clients()
-
-
-def pairs(reply):
-    return dict(zip(reply[::2], reply[1::2]))
 
 
 def stats_of(admin, name):

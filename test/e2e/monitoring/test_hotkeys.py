@@ -3,7 +3,7 @@
 import pytest
 
 from support.cluster import Node
-from support.resp import Error, Map, info_dict
+from support.resp import Error, Map, info_dict, pairs
 from support.server import NEWER_PEERS
 from support.wait import wait_until
 
@@ -12,10 +12,6 @@ BAD_STARTS = ("", "METRICS", "FOO 1 CPU", "METRICS 0 CPU", "METRICS 3 CPU NET X"
               *(f"METRICS 1 CPU {option}" for option in (
                   "COUNT", "COUNT 0", "COUNT 65", "DURATION 0", "DURATION 1000001", "SAMPLE 0", "SAMPLE 2147483648", "FOO 1", "SLOTS 0",
                   "SLOTS 16385 1", "SLOTS 2 1", "SLOTS 1 16384", "SLOTS 2 1 1", "SLOTS 1 16001", "SLOTS 1 1 SLOTS 1 2")))
-
-
-def pairs(flat):
-    return dict(zip(flat[::2], flat[1::2]))
 
 
 def report(client):

@@ -3,7 +3,6 @@
 import contextlib
 import http.client
 import shutil
-import signal
 import socket
 import ssl
 import subprocess
@@ -20,7 +19,7 @@ from support.metrics import get, metrics_text, scrape, start_with_metrics
 from support.monitored import exercise, families, start_all_kinds
 from support.resp import info_dict
 from support.server import ROOT, ServerDied, free_port
-from support.wait import let_time_pass, suspend, wait_until
+from support.wait import let_time_pass, suspended, wait_until
 
 
 def wait_for_readiness(server, status, text):
@@ -258,14 +257,11 @@ def test_a_restarted_cluster_replica_is_not_ready_before_its_link_is_up(new_serv
     primary, replica = create_cluster(new_server, 1, 1, args={"save": "3600 1", "cluster-node-timeout": 600000})
     assert primary("SET", "a", 1) == "OK" and primary("WAIT", 1, 0) == 1
     assert replica.server.terminate() == 0
-    suspend(primary.server.process)
-    try:
+    with suspended(primary.server):
         replica.server.args["metrics-port"] = free_port()
         replica.start()
         assert replica("DBSIZE") == 1
         wait_for_readiness(replica.server, 503, "syncing")
-    finally:
-        primary.server.process.send_signal(signal.SIGCONT)
     wait_for_readiness(replica.server, 200, "ready")
 
 

@@ -5,18 +5,14 @@ import random
 import pytest
 
 from random_data import data_commands
-from support.resp import info_dict
+from support.resp import info_dict, persistence_info
 from support.rounds import Writer, check_rounds
 from support.wait import let_time_pass, wait_until
 
 
-def persistence(client):
-    return info_dict(client("INFO", "persistence"))
-
-
 def wait_for_rewrite(client, seconds=30):
-    wait_until(lambda: (info := persistence(client))["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0", seconds)
-    info = persistence(client)
+    wait_until(lambda: (info := persistence_info(client))["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0", seconds)
+    info = persistence_info(client)
     assert info["aof_last_bgrewrite_status"] == "ok"
     return info
 
@@ -130,6 +126,6 @@ def test_growth_triggers_an_automatic_rewrite(new_server):
     client = server.client()
     for _ in range(40):
         client("SET", "k", "x" * 1000)
-    wait_until(lambda: persistence(client)["aof_rewrites"] != "0")
+    wait_until(lambda: persistence_info(client)["aof_rewrites"] != "0")
     info = wait_for_rewrite(client)
     assert int(info["aof_current_size"]) < 20000

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from random_data import data_commands
-from support.resp import Error, info_dict
+from support.resp import Error, persistence_info
 from support.rounds import Writer, check_rounds
 from support.server import redis_server
 from support.wait import let_time_pass, wait_until
@@ -49,12 +49,8 @@ def pair(new_server):
     return new_server(shards=2, args={"enable-debug-command": "yes", "enable-protected-configs": "yes"})
 
 
-def persistence(client):
-    return info_dict(client("INFO", "persistence"))
-
-
 def wait_for_save(client, seconds=30):
-    wait_until(lambda: persistence(client)["rdb_bgsave_in_progress"] == "0", seconds)
+    wait_until(lambda: persistence_info(client)["rdb_bgsave_in_progress"] == "0", seconds)
 
 
 @contextlib.contextmanager
@@ -62,7 +58,7 @@ def held_save(client):
     """Starts a save that pauses after its first keys. At the end of the context, the save continues and completes."""
     assert client.pipeline("CONFIG SET rdb-key-save-delay 100000000", "BGSAVE") == ["OK", "Background saving started"]
     yield
-    assert persistence(client)["rdb_bgsave_in_progress"] == "1"
+    assert persistence_info(client)["rdb_bgsave_in_progress"] == "1"
     assert client("CONFIG", "SET", "rdb-key-save-delay", 0) == "OK"
     wait_for_save(client)
 
@@ -143,9 +139,9 @@ def test_info_reports_snapshot_status(pair):
     client = pair.client()
     started_at = int(time.time())
     client("MSET", "a", 1, "b", 2)
-    assert persistence(client)["rdb_changes_since_last_save"] != "0"
+    assert persistence_info(client)["rdb_changes_since_last_save"] != "0"
     assert client("SAVE") == "OK"
-    info = persistence(client)
+    info = persistence_info(client)
     assert info["rdb_changes_since_last_save"] == "0"
     assert info["rdb_last_bgsave_status"] == "ok"
     assert info["rdb_saves"] == "1"
@@ -158,7 +154,7 @@ def test_save_points_trigger_a_snapshot(pair):
     assert client("CONFIG", "SET", "save", "1 3") == "OK"
     client("MSET", "a", 1, "b", 2)
     client("SET", "c", 3)
-    wait_until(lambda: persistence(client)["rdb_saves"] != "0")
+    wait_until(lambda: persistence_info(client)["rdb_saves"] != "0")
     assert dump(pair).exists()
 
 
@@ -170,7 +166,7 @@ def test_flushed_data_stays_deleted_after_a_restart(pair):
     assert b"secret" in dump(pair).read_bytes()
     client("FLUSHALL")
     assert b"secret" not in dump(pair).read_bytes()
-    assert persistence(client)["rdb_changes_since_last_save"] == "0"
+    assert persistence_info(client)["rdb_changes_since_last_save"] == "0"
 
 
 def test_save_immediately_after_a_flush(pair):
@@ -190,7 +186,7 @@ def test_flush_aborts_a_running_save(pair):
     client("BGSAVE")
     client("FLUSHALL")
     wait_for_save(client)
-    assert persistence(client)["rdb_last_bgsave_status"] == "ok" and not dump(pair).exists()
+    assert persistence_info(client)["rdb_last_bgsave_status"] == "ok" and not dump(pair).exists()
 
 
 def test_writes_are_rejected_after_a_failed_save(pair):
@@ -203,7 +199,7 @@ def test_writes_are_rejected_after_a_failed_save(pair):
     assert client("SET", "a", 2) == "OK"  # the caller has already received the error
     client("CONFIG", "SET", "save", "")
     client("BGSAVE")
-    while persistence(client)["rdb_last_bgsave_status"] == "ok":
+    while persistence_info(client)["rdb_last_bgsave_status"] == "ok":
         pass
     assert client("SET", "a", 2) == "OK"  # without save points, a failed save does not block writes
     client("CONFIG", "SET", "save", "3600 1")

@@ -3,18 +3,9 @@
 import pytest
 
 from support.no_reply import has_no_reply
-from support.wait import wait_for_blocked
+from support.wait import wait_for_blocked, wait_until
 
 AOF_DISABLED = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
-
-
-@pytest.mark.smoke
-def test_wait_counts_no_replicas(client):
-    client("SET", "a", 1)
-    assert client("WAIT", 0, 0) == 0
-    assert client("WAIT", -1, 1000) == 0
-    assert client("WAIT", 1, 20) == 0
-    assert client.pipeline(("SET", "a", 2), ("WAIT", 1, 10), ("GET", "a")) == ["OK", 0, b"2"]
 
 
 def test_clients_blocked_in_wait_are_counted_and_can_be_unblocked(server):
@@ -22,15 +13,13 @@ def test_clients_blocked_in_wait_are_counted_and_can_be_unblocked(server):
     number = blocked("CLIENT", "ID")
     for how, reply in [("TIMEOUT", 0), ("ERROR", "UNBLOCKED client unblocked via CLIENT UNBLOCK")]:
         blocked.send("WAIT", 1, 0)
-        while b"blocked_clients:1" not in other("INFO", "clients"):
-            pass
+        wait_until(lambda: b"blocked_clients:1" in other("INFO", "clients"))
         assert has_no_reply(other, blocked)
         assert other("CLIENT", "UNBLOCK", number, how) == 1
         assert blocked.reply() == reply
     blocked.send("WAIT", 1, 0)
     blocked.close()
-    while b"blocked_clients:0" not in other("INFO", "clients"):
-        pass
+    wait_until(lambda: b"blocked_clients:0" in other("INFO", "clients"))
 
 
 def test_transactions_and_scripts_do_not_block(client):

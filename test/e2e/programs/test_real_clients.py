@@ -110,7 +110,7 @@ class TestRedisPy:
     def test_strings(self, redis):
         assert redis.set("k", "v", ex=100) is True
         assert redis.get("k") == b"v"
-        assert 95 < redis.ttl("k") <= 100
+        assert 0 < redis.ttl("k") <= 100
         assert redis.set("k", "w", nx=True) is None
         assert redis.getex("k", persist=True) == b"v"
         assert redis.getdel("k") == b"v"

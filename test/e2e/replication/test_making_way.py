@@ -2,7 +2,6 @@
 
 Redis 8.12.2 never makes way, so it keeps the primary's keys in each of these tests."""
 
-import signal
 
 import pytest
 from support.cluster import create_cluster
@@ -10,7 +9,7 @@ from support.replication import DEBUG
 from support.sentinel import Deployment
 from support.sentinel_handover import deploy_watched, state
 from support.sync_election import ask, deploy, site  # noqa: F401
-from support.wait import suspend, wait_until
+from support.wait import suspended, wait_until
 
 KEYS = [f"{{b}}{i}" for i in range(100)]
 SUPERSEDED = "may lack acknowledged writes"
@@ -32,13 +31,10 @@ def free_the_backlog(primary):
 
 def write_while_the_replica_is_away(primary, replica, forget_history):
     """The replica has copied the primary and its one key, and asks to continue a history that the primary no longer knows."""
-    suspend(replica.process)
-    try:
+    with suspended(replica):
         assert primary("CLIENT", "KILL", "TYPE", "replica") >= 1
         forget_history(primary)
         assert primary("MSET", *(word for key in KEYS for word in (key, 1))) == "OK"
-    finally:
-        replica.process.send_signal(signal.SIGCONT)
     wait_until(lambda: SUPERSEDED in primary.log() or ask(replica, "DBSIZE") == 1 + len(KEYS))
     assert SUPERSEDED not in primary.log()
     assert primary("DBSIZE") == 1 + len(KEYS) and primary("ROLE")[0] == b"master"

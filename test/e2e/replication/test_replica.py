@@ -21,7 +21,7 @@ from support.replication import FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, Ra
 from support.resp import Error, info_dict
 from support.sample_data import commands_of, fill
 from support.server import REDIS
-from support.wait import suspend, wait_for_info, wait_until
+from support.wait import suspend, suspended, wait_for_info, wait_until
 
 LARGE_RDB = make_rdb(*[f"k{i}" for i in range(70000)])  # above loading-process-events-interval-bytes
 LIBRARY = "#!lua name=%s\nredis.register_function('f', function() return 7 end)"
@@ -570,16 +570,13 @@ def test_redirects_wait_for_the_end_of_a_failover(node, is_aborted):
     assert primary.pipeline("SET a 1", "WAIT 1 0") == ["OK", 1]
     blocked.send("BLPOP", "list", 0)
     wait_for_info(primary, "clients", "blocked_clients", 1)
-    suspend(replica.server.process)
-    try:
+    with suspended(replica.server):
         assert primary.do(f"FAILOVER TO 127.0.0.1 {replica.server.port} TIMEOUT 1 FORCE") == "OK"
         wait_until(lambda: info(primary, "master_failover_state") == "failover-in-progress")
         send_and_confirm(primary, reader, "GET", "a")
         send_and_confirm(primary, writer, "RPUSH", "list", "x")
         assert has_no_reply(primary, *clients) and primary("GET", "a") == b"1"
         assert not is_aborted or primary.do("FAILOVER ABORT") == "OK"
-    finally:
-        replica.server.process.send_signal(signal.SIGCONT)
     expected = [b"1", 1, [b"list", b"x"]] if is_aborted else [f"REDIRECT 127.0.0.1:{replica.server.port}"] * 3
     assert [client.reply() for client in clients] == expected
 

@@ -1,6 +1,5 @@
 """A primary sends each write on the standard stream before a reply shows it, and a slow replica does not stall it."""
 
-import signal
 import subprocess
 import time
 
@@ -11,7 +10,7 @@ from support.placement import client_on, keys_of, shard_of
 from support.replication import DEBUG, RawReplica, info, wait_for_replicas
 from support.resp import Error
 from support.server import REDIS
-from support.wait import let_time_pass, suspend, wait_for_info, wait_until
+from support.wait import let_time_pass, suspended, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "save": ""}
 WINDOW_SECONDS = 0.005
@@ -119,13 +118,10 @@ def test_a_replica_that_does_not_read_stalls_no_writes(new_server, shards):
     server, replica = start_pair(new_server, shards)
     client = server.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "replica 0 0 0")
-    suspend(replica.process)
-    try:
+    with suspended(replica):
         for i in range(48):
             assert client("SET", f"key{i % 8}", b"x" * (1 << 20)) == "OK"
         assert [client("INCR", "count") for _ in range(200)][-1] == 200
-    finally:
-        replica.process.send_signal(signal.SIGCONT)
     wait_for_replicas(client)
     assert info(client, "sync_full") == "1"
 

@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import os
-import signal
 
 import pytest
 
@@ -17,7 +16,7 @@ from support.server import program_under_test
 from support.sync_election import (STATE_FILE, SYNC, SYNC_LINES, ask, deploy, force_failover, increment, members,  # noqa: F401
                                    saved_record, site, state, term_of, wait_for_membership)
 from support.sync_failover import GROUPS, Setup
-from support.wait import suspend, wait_until
+from support.wait import suspend, suspended, wait_until
 
 
 def refusal(sentinel):
@@ -312,13 +311,10 @@ def test_a_change_of_the_membership_causes_no_full_sync_however_small_the_backlo
     with primary.client() as client:
         wait_until(lambda: client("SET", "a", 1) == "OK")
         assert client("WAIT", 2, 0) == 2
-    suspend(slow.process)
-    try:
+    with suspended(slow):
         wait_for_membership(primary, site.add_data(*SYNC_LINES, program=None), replicas=3)
         for _ in range(8):
             wait_until(lambda: primary("SET", "large", "x" * 500000) == "OK")
-    finally:
-        slow.process.send_signal(signal.SIGCONT)
     wait_for_membership(*site.data)
     assert (primary.info()["sync_full"], primary.info()["sync_partial_ok"]) == ("3", "0")
 
@@ -520,13 +516,10 @@ def test_a_takeover_counts_once_a_replica_follows_it(new_server):
     old, new = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
     wait_for_membership(old, new)
     term = term_of(new)
-    suspend(old.server.process)
-    try:
+    with suspended(old.server):
         assert new("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
         wait_until(lambda: state(new)["role"] == "master")
         assert term_of(new) == term
-    finally:
-        old.server.process.send_signal(signal.SIGCONT)
     assert increment(new) == 1
     assert term_of(old) == term_of(new) > term
 

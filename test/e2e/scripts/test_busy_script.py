@@ -28,12 +28,7 @@ def kind(request):
 
 def await_busy(client, *command):
     """Polls until the server replies BUSY."""
-    deadline = time.monotonic() + 30
-    while time.monotonic() < deadline:
-        reply = client(*command)
-        if isinstance(reply, Error) and reply.startswith("BUSY"):
-            return reply
-    raise AssertionError("the server never replied BUSY")
+    return wait_until(lambda: isinstance(reply := client(*command), Error) and reply.startswith("BUSY") and reply)
 
 
 def await_log(server, words):

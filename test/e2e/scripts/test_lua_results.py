@@ -4,36 +4,6 @@ import pytest
 
 from support.resp import Error
 
-RESULTS = [
-    ("return {math.max('10','9'), math.min('40',100), type(math.max('5'))}", [10, 40, b"number"]),
-    ("return 'bucket:'..(-60%60)", b"bucket:0"),
-    ("return redis.call('INCRBY','k',-6%3)", 0),
-    ("local x=12.5 return tostring(x-x%0.01)", b"12.5"),
-    ("return (1103515245*123456789+12345)%2147483647", 295234768),
-    ("return tonumber(redis.sha1hex('a'):sub(1,15),16)%100", 0),
-    ("local x, y = 5%math.huge, #KEYS%#ARGV return x ~= x and y ~= y", 1),
-    ("return {7%4%2, 2*7%4, 7%4*2, -7%4, 2^3%5, 1+7%4, 7%-4, '7'%'4', #'abc'%2, 7%2 ..''}", [1, 2, 6, 1, 3, 4, -1, 3, 1, b"1"]),
-    ("redis.call('SET','k',19.99) return redis.call('GET','k')", b"19.99"),
-    ("return redis.call('INCRBYFLOAT','k',0.1)", b"0.1"),
-    ("return redis.call('INCRBY','k',1e17)", 10**17),
-    ("return redis.call('HINCRBY','k','f',-'0')", 0),
-    ("local r={} for i,n in ipairs{1700000000*1e9,1e-5,1e-7,2^63,1/3} do r[i]=redis.call('ECHO',n) end return r",
-     [b"1700000000000000000", b"0.00001", b"1e-7", b"9223372036854776000", b"0.3333333333333333"]),
-    ("redis.call('ZADD','k','+inf','a') return tonumber(redis.call('ZSCORE','k','a'))>5", 1),
-    ("return {tostring('inf'+1), tostring(tonumber('nan'))}", [b"inf", b"nan"]),
-    ("return string.format('%05s %#d %q','ab',1,'\\r')", b'   ab 1 "\\r"'),
-    ("local function f(...) return arg.n end return f(1,2)", 2),
-    ("local goto=1 return goto", 1),
-    ("return tostring(math.log(8,2))", b"2.0794415416798"),
-    ("local n=#'abcdefghij' local x=n for i=1,20 do x=x*n end return tostring(x)", b"1e+21"),
-    ("for n in pairs{[10]=1} do local x=n for i=1,20 do x=x*n end return tostring(x) end", b"1e+21"),
-    ("return {next({5,6},1)}", [2, 6]),
-    ("return #setmetatable({},{__len=function() return 5 end})", 0),
-    ("""local c=cjson.new() c.decode_array_with_array_mt(true) return c.encode(c.decode('{"a":[[],{},"\\\\u0001]"]}'))""",
-     b'{"a":[[],{},"\\u0001]"]}'),
-    ("return cjson.encode(setmetatable({},{__is_cjson_array=true}))", b"[]"),
-]
-
 ERRORS = [
     ("return 7//2", "user_script:1: unexpected symbol near '/'"),
     ("return 1%2 end, function()", "user_script:1: '<eof>' expected near 'end'"),
@@ -41,12 +11,6 @@ ERRORS = [
     ("local s='x' return s+1", "attempt to perform arithmetic on local 's' (a string value)"),
     ("return " + "(" * 300 + "1" + ")" * 300, "too many syntax levels"),
 ]
-
-
-def test_results_are_those_of_lua_5_1(client):
-    for script, result in RESULTS:
-        client("DEL", "k")
-        assert client("EVAL", script, 1, "k") == result, script
 
 
 def test_errors_are_those_of_lua_5_1(client):

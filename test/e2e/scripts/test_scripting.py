@@ -115,14 +115,6 @@ def test_a_retried_script_is_counted_once(server):
     assert (found["keyspace_hits"], found["total_commands_processed"]) == ("16", "20")
 
 
-def test_scripts_inside_a_transaction(server):
-    client = server.client()
-    replies = client.pipeline(
-        ["MULTI"], ["SET", "a", "1"], ["EVAL", "return redis.call('get', 'a') + redis.call('incr', 'b')", 0],
-        ["EVAL", "return redis.call('get', KEYS[1])", 1, "b"], ["EXEC"])
-    assert replies[-1] == [Status("OK"), 2, b"1"]
-
-
 def test_a_script_modifies_a_large_value_then_accesses_another_shard(server):
     client = server.client()
     client("RPUSH", "big", *["x" * 1000] * 200)

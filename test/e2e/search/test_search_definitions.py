@@ -20,7 +20,7 @@ from support.resp import Error, encode
 from support.search_catalog import CREATE, PAUSE, as_dict, index_info
 from support.server import REDIS, can_listen_on
 from support.slot_migration import start, start_until, wait_for_state  # noqa: F401
-from support.wait import let_time_pass, suspend, wait_until
+from support.wait import let_time_pass, suspend, suspended, wait_until
 
 AOF = {"appendonly": "yes"}
 create = "FT.CREATE {} SCHEMA t TAG".format
@@ -476,11 +476,8 @@ def test_an_import_from_redis_brings_its_indexes_to_all_primaries(new_server, st
 def test_a_silent_primary_is_left_out(new_server):
     nodes = leader, other, silent = by_id(create_cluster(new_server, 3))
     run(other.client, "CONFIG SET cluster-node-timeout 1000")
-    suspend(silent.server.process)
-    try:
+    with suspended(silent.server):
         wait_until(lambda: other.client.do(CREATE) in ("OK", "Index already exists"))
-    finally:
-        silent.server.process.send_signal(signal.SIGCONT)
     wait_for_names(nodes, "idx")
 
 

@@ -1,6 +1,5 @@
 """Indexing slows the client that has caused it, and no other. The correct values follow from docs/guides/DATA_TYPES.md."""
 
-import signal
 
 import pytest
 
@@ -9,7 +8,7 @@ from support.pipelines import run
 from support.replication import DEBUG, wait_for_replicas
 from support.resp import Error, encode, info_dict
 from support.search_catalog import as_dict, index_info
-from support.wait import suspend, wait_until
+from support.wait import suspended, wait_until
 
 ARGS = DEBUG | {"search-timeout": 0, "repl-diskless-sync-delay": 0, "save": ""}
 CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA t TEXT NOSTEM"
@@ -77,12 +76,9 @@ def test_other_clients_are_served_while_one_document_is_indexed_and_removed(new_
 
 def send_together(node, *batches):
     """Each batch is a client and its commands. The server finds all of them in one iteration."""
-    suspend(node.process)
-    try:
+    with suspended(node):
         for client, commands in batches:
             client.send_raw(b"".join(encode(*command) for command in commands))
-    finally:
-        node.process.send_signal(signal.SIGCONT)
 
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")

@@ -3,7 +3,6 @@
 By their sources, RediSearch 8.8 scores with each node's own statistics, and RedisTimeSeries 8.8 fails while slots move."""
 
 import random
-import signal
 import struct
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +16,7 @@ from support.replication import NEWER_PEERS
 from support.resp import Error
 from support.server import REDIS
 from support.slot_migration import Gate, move_atomically, move_keys
-from support.wait import suspend, wait_until
+from support.wait import suspended, wait_until
 
 COUNT = ("FT.SEARCH", "hash", "*", "LIMIT", 0, 0)
 SCORED = ("FT.SEARCH", "hash", "an*|bee", "WITHSCORES", "NOCONTENT", "LIMIT", 0, 1000)
@@ -289,8 +288,7 @@ def test_a_silent_node_gives_an_error_and_delays_no_shutdown(new_server):
     twin = Twin(new_server, 2, args={"cluster-allow-reads-when-down": "yes"})
     origin, other = twin.nodes
     check_all(twin)
-    suspend(other.server.process)
-    try:
+    with suspended(other.server):
         origin("CONFIG", "SET", "cluster-node-timeout", 200)
         assert origin(*SERIES).startswith(f"CLUSTERDOWN The node {other.address} does not answer")
         origin("CONFIG", "SET", "cluster-node-timeout", 100000)
@@ -301,8 +299,6 @@ def test_a_silent_node_gives_an_error_and_delays_no_shutdown(new_server):
         clients[0].close()
         wait_until(lambda: origin("CLIENT", "LIST").count(b"cmd=ts.mrange") == 1)
         origin.server.stop()
-    finally:
-        other.server.process.send_signal(signal.SIGCONT)
 
 
 @pytest.mark.axes("peer")

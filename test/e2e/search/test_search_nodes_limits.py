@@ -4,7 +4,6 @@ import itertools
 import os
 import re
 import resource
-import signal
 import socket
 
 import pytest
@@ -12,7 +11,7 @@ import pytest
 from support.cluster import create_cluster
 from support.memory import growth_below
 from support.resp import info_dict
-from support.wait import suspend, wait_until
+from support.wait import suspended, wait_until
 
 LABELS = "TS.QUERYINDEX", "all=1"
 
@@ -75,15 +74,12 @@ def test_queries_that_wait_for_their_turn_end_with_a_silent_node_and_at_shutdown
         for client in clients:
             client.send(*LABELS)
 
-    suspend(other.server.process)
-    try:
+    with suspended(other.server):
         ask(200)
         assert all("does not answer" in client.reply() for client in clients)
         ask(100000)
         origin.client.send("SHUTDOWN", "NOSAVE")
         origin.server.wait_for_exit()
-    finally:
-        other.server.process.send_signal(signal.SIGCONT)
 
 
 def test_a_pipeline_of_failing_queries_has_one_call_at_a_time(new_server):

@@ -9,7 +9,7 @@ from support.memory import growth_below
 from support.pipelines import run_all as run
 from support.placement import shard_of
 from support.replication import DEBUG, RawReplica, info, start_replica
-from support.resp import Error, encode, info_dict
+from support.resp import Error, encode, info_dict, used_memory
 from support.server import program_under_test
 from support.shard_ports import start_with_shard_ports
 from support.wait import wait_for_info, wait_until
@@ -72,10 +72,6 @@ def log_in(node, admin, name, *rules):
 
 def command_stats(client, name):
     return info_dict(client("INFO", "commandstats")).get(f"cmdstat_{name}", "")
-
-
-def used_memory(client):
-    return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
 def is_missing_index(reply):

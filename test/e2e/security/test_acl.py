@@ -2,6 +2,7 @@
 
 import pytest
 
+from support.wait import wait_until
 from support.resp import Error, encode
 
 SHARDS = 4
@@ -56,8 +57,7 @@ def test_revoking_permission_unblocks_a_blocked_client(acl_clients):
     admin, workers = acl_clients
     for n, worker in enumerate(workers):
         worker.send("BLPOP", f"q{n}", 0)
-    while f"blocked_clients:{len(workers)}".encode() not in admin("INFO", "clients"):
-        pass
+    wait_until(lambda: f"blocked_clients:{len(workers)}".encode() in admin("INFO", "clients"))
     admin("ACL", "SETUSER", "worker", "resetkeys")
     assert [worker.read().code for worker in workers] == ["NOPERM"] * len(workers)
     assert admin("LPUSH", "q0", "x") == 1 and admin("LLEN", "q0") == 1

@@ -4,13 +4,9 @@ import time
 
 import pytest
 
-from support.resp import Client, Error, Map
+from support.resp import Client, Error, pairs
 from support.server import free_port
 from support.wait import WAIT_SECONDS_MAX, wait_until
-
-
-def pairs(reply):
-    return dict(reply) if isinstance(reply, Map) else dict(zip(reply[::2], reply[1::2]))
 
 
 @pytest.mark.smoke

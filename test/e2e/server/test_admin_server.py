@@ -164,49 +164,6 @@ def test_shutdown_errors(client, args, error):
     assert client("PING") == Status("PONG")
 
 
-@pytest.mark.axes("fsync")
-@pytest.mark.parametrize("fsync", ("everysec", "no", "always"))
-@pytest.mark.parametrize("shards", (1, 2, 7))
-def test_shutdown_leaves_a_complete_aof(new_server, shards, fsync):
-    server = new_server(shards=shards, args={"appendonly": "yes", "appendfsync": fsync})
-    client = server.client()
-    for i in range(200):
-        assert client("SET", f"k{i}", str(i)) == "OK"
-    with pytest.raises((Closed, ConnectionError)):
-        client("SHUTDOWN")
-    assert server.wait_for_exit() == 0
-    server.start()
-    client = server.client()
-    assert client("DBSIZE") == 200
-    assert client("MGET", "k0", "k7", "k199") == [b"0", b"7", b"199"]
-
-
-def test_shutdown_under_load(new_server):
-    server = new_server(shards=7)
-    stop = threading.Event()
-
-    def load(n):
-        client = server.client()
-        try:
-            while not stop.is_set():
-                client("MSET", *[word for i in range(20) for word in (f"{n}:{i}", "v")])
-        except (Closed, OSError):
-            pass
-
-    threads = [threading.Thread(target=load, args=(n,)) for n in range(8)]
-    for thread in threads:
-        thread.start()
-    control = server.client()
-    wait_until(lambda: control("DBSIZE") == 8 * 20)
-    with pytest.raises((Closed, ConnectionError)):
-        control("SHUTDOWN", "NOSAVE")
-    assert server.process.wait(20) == 0
-    stop.set()
-    for thread in threads:
-        thread.join()
-    assert server.wait_for_exit() == 0
-
-
 # ---- crash reports ----
 
 @pytest.mark.parametrize("shards", (1, 2))

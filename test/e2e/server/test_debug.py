@@ -142,8 +142,7 @@ def test_clients_stay_blocked_across_loadaof(aof_server):
     for command in ("BLPOP queue other 0", "XREADGROUP GROUP group bob BLOCK 0 STREAMS stream >", "BLMOVE queue moved LEFT LEFT 0"):
         blocked.append(aof_server.client())
         blocked[-1].send(*command.split())
-        while b"blocked_clients:%d" % len(blocked) not in client("INFO", "clients"):
-            pass
+        wait_until(lambda: b"blocked_clients:%d" % len(blocked) in client("INFO", "clients"))
     assert client("DEBUG", "LOADAOF") == "OK"
     client("RPUSH", "queue", "a", "b")
     client("XADD", "stream", "1-1", "f", "v")
@@ -154,8 +153,7 @@ def test_clients_stay_blocked_across_loadaof(aof_server):
 def test_a_blocked_client_is_not_served_a_key_that_expired_during_exec(aof_server):
     client, blocked = aof_server.client(), aof_server.client()
     blocked.send("BLPOP", "queue", 0)
-    while b"blocked_clients:1" not in client("INFO", "clients"):
-        pass
+    wait_until(lambda: b"blocked_clients:1" in client("INFO", "clients"))
     client.pipeline(("MULTI",), ("RPUSH", "queue", "old"), ("PEXPIRE", "queue", 5), ("DEBUG", "SLEEP", 0.03), ("EXEC",))
     client("RPUSH", "queue", "new")
     assert blocked.read() == [b"queue", b"new"]
@@ -165,8 +163,7 @@ def test_loadaof_after_disabling_and_enabling_the_aof(aof_server):
     client = aof_server.client()
     for i in range(10):
         assert client.pipeline(("CONFIG", "SET", "appendonly", "no"), ("SET", "k", i), ("CONFIG", "SET", "appendonly", "yes")) == ["OK"] * 3
-        while b"aof_rewrite_in_progress:1" in client("INFO", "persistence"):
-            pass
+        wait_until(lambda: b"aof_rewrite_in_progress:1" not in client("INFO", "persistence"))
         assert client("DEBUG", "LOADAOF") == "OK"
         assert client("GET", "k") == b"%d" % i
 
@@ -187,8 +184,7 @@ def test_loadaof_reads_a_rewrite_made_with_appendonly_no(new_server):
     client("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 'f' end)")
     digest = client("DEBUG", "DIGEST")
     client("BGREWRITEAOF")
-    while b"aof_rewrite_in_progress:1" in client("INFO", "persistence"):
-        pass
+    wait_until(lambda: b"aof_rewrite_in_progress:1" not in client("INFO", "persistence"))
     for _ in range(2):
         client("SET", "later", "v")
         client("FUNCTION", "FLUSH")
@@ -196,8 +192,7 @@ def test_loadaof_reads_a_rewrite_made_with_appendonly_no(new_server):
         assert client("DEBUG", "DIGEST") == digest
         assert client("FCALL", "f", 0) == b"f"
     client("CONFIG", "SET", "appendonly", "yes")
-    while b"aof_rewrite_in_progress:1" in client("INFO", "persistence"):
-        pass
+    wait_until(lambda: b"aof_rewrite_in_progress:1" not in client("INFO", "persistence"))
     client("SET", "later", "v")
     assert client("DEBUG", "LOADAOF") == "OK"
     assert client("GET", "later") == b"v"

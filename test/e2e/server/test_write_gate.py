@@ -3,14 +3,13 @@
 The error codes are those of Redis 8.8.0: processCommand in server.c, and scriptVerifyWriteCommandAllow in script.c."""
 
 import os
-import signal
 
 import pytest
 
 from support.replication import wait_for_replicas
 from support.resp import Error
 from support.server import free_port
-from support.wait import suspend, wait_for_info
+from support.wait import suspended, wait_for_info
 
 KEYS = [f"key:{i}" for i in range(8)]
 SET = "return redis.call('set', KEYS[1], 1)"
@@ -110,13 +109,10 @@ def test_a_script_without_writes_runs_while_a_failover_waits_for_its_replica(new
     replica.client()("REPLICAOF", "127.0.0.1", server.port)
     wait_for_replicas(client)
     script = ("EVAL", "#!lua flags=no-writes\nreturn redis.call('get', KEYS[1])", 1, "a")
-    suspend(replica.process)
-    try:
+    with suspended(replica):
         assert client.pipeline(("SET", "a", "old"), ("FAILOVER",)) == ["OK", "OK"]
         writer.send(*WRITES["script with flags"])
         assert client(*script) == b"old"
         assert client.pipeline(("MULTI",), script, ("EXEC",))[-1] == [b"old"]
         assert client("FAILOVER", "ABORT") == "OK"
         assert writer.reply() == "OK"
-    finally:
-        replica.process.send_signal(signal.SIGCONT)

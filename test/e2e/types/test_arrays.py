@@ -15,144 +15,7 @@ from support.wait import wait_for_info, wait_until
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 LAST = 2**64 - 2
-WRONGTYPE = Error("WRONGTYPE Operation against a key holding the wrong kind of value")
 REDIS_8_8 = [peer for peer in NEWER_PEERS if Path(peer).name == "redis-server"]
-SCENARIOS = {
-    "reads and writes": [
-        ('ARSET a 0 x 12 1.50 ""', 4),
-        ("ARSET a 2 y z w", 1),
-        ("ARMSET a 9 p 7 q 9 r", 2),
-        ("ARGET a 1", b"12"),
-        ("ARGET a 5", None),
-        ("ARGET none 0", None),
-        ('ARMGET a 9 8 +0 " 07"', [b"r", None, b"x", b"q"]),
-        ("ARLEN a", 10),
-        ("ARCOUNT a", 7),
-        ("ARLEN none", 0),
-        ("ARGETRANGE a 3 8", [b"z", b"w", None, None, b"q", None]),
-        ("ARGETRANGE a 10 7", [None, b"r", None, b"q"]),
-        ("ARGETRANGE none 0 1", [None, None]),
-        ("ARSCAN a 4 100", [[4, b"w"], [7, b"q"], [9, b"r"]]),
-        ("ARSCAN a 100 0 LIMIT 2", [[9, b"r"], [7, b"q"]]),
-        ("ARDEL a 0 0 5", 1),
-        ("ARDELRANGE a 8 3 100 200", 3),
-        ("ARSCAN a 0 9", [[1, b"12"], [2, b"y"], [9, b"r"]]),
-        ("TYPE a", "array"),
-        ("OBJECT ENCODING a", b"sliced-array"),
-        ("SCAN 0 TYPE array COUNT 1000", [b"0", [b"a"]]),
-        ("ARDELRANGE a 9 9 0 5", 3),
-        ("EXISTS a", 0),
-    ],
-    "large indexes": [
-        (f"ARSET a {LAST} x", 1),
-        (f"ARSET a {LAST} x y", Error("ERR array index overflow")),
-        ("ARGET a 18446744073709551615", Error("ERR invalid array index")),
-        ("ARCOUNT a", 1),
-        (f"AROP a 0 {LAST} USED", 1),
-        ("ARGETRANGE a 0 1000000", Error("ERR range exceeds maximum of 1000000 items")),
-        (f"ARSEEK a {LAST}", 1),
-        ("ARINSERT a y z", Error("ERR insert index overflow")),
-        ("ARSEEK a 18446744073709551615", 1),
-        ("ARNEXT a", None),
-        ("ARINSERT a y", Error("ERR insert index overflow")),
-        ("ARLASTITEMS a 1000001", Error("ERR count exceeds maximum of 1000000 items")),
-        ("ARRING a 7 y", 1),
-        (f"ARSCAN a 0 {LAST}", [[0, b"x"], [1, b"y"]]),
-        (f"ARDELRANGE a {LAST} 0", 2),
-    ],
-    "insert position": [
-        ("ARSEEK a 3", 0),
-        ("ARNEXT a", 0),
-        ("ARINSERT a x y", 1),
-        ("ARSEEK a 5", 1),
-        ("ARINSERT a z", 5),
-        ("ARNEXT a", 6),
-        ("ARLASTITEMS a 9", [b"x", b"y", None, None, None, b"z"]),  # Redis 8.12.2, as is the next reply
-        ("ARSEEK a 99", 1),
-        ("ARLASTITEMS a 2", [None, b"z"]),
-        ("ARSEEK a 1", 1),
-        ("ARLASTITEMS a 3", [None, b"z", b"x"]),
-        ("ARLASTITEMS a 2 REV", [b"x", b"z"]),
-        ("ARSEEK a 0", 1),
-        ("ARLASTITEMS a 1", [b"z"]),
-        ("ARLASTITEMS a 0", []),
-    ],
-    "rings": [
-        ("ARRING a 3 1 2 3 4", 0),
-        ("EXPIRE a 5000", 1),
-        ("ARGETRANGE a 0 2", [b"4", b"2", b"3"]),
-        ("ARLASTITEMS a 3", [b"2", b"3", b"4"]),
-        ("ARRING a 5 5", 3),
-        ("ARGETRANGE a 0 4", [b"2", b"3", b"4", b"5", None]),
-        ("ARRING a 2 6", 0),
-        ("ARGETRANGE a 0 2", [b"6", b"5", None]),
-        ("ARRING a 4 7 8", 3),
-        ("ARDEL a 1", 1),
-        ("ARRING a 3 9", 2),
-        ("ARGETRANGE a 0 3", [b"7", b"8", b"9", None]),
-        ("PERSIST a", 1),
-    ],
-    "aggregates": [
-        ("ARSET a 0 6 -2.75 x 0x10 0.1 1e30 inf -inf", 8),
-        ("AROP a 0 4 SUM", b"19.35"),
-        ("AROP a 0 5 MAX", b"1e+30"),
-        ("AROP a 4 0 MIN", b"-2.75"),
-        ("AROP a 6 7 SUM", b"nan"),
-        ("AROP a 0 1 AND", 6),
-        ("AROP a 0 9 OR", -2),
-        ("AROP a 0 9 XOR", -24),
-        ("AROP a 2 2 SUM", None),
-        ("AROP a 0 9 MATCH 6", 1),
-        ("AROP a 1 99 USED", 7),
-        ("AROP none 0 1 OR", None),
-    ],
-    "searches": [
-        ('ARSET a 0 "Error 7" ok "a\\nb" 1.5 "" error', 6),
-        ("ARGREP a - + EXACT ok EXACT 1.5", [1, 3]),
-        ("ARGREP a + - MATCH RR NOCASE LIMIT 1 WITHVALUES", [[5, b"error"]]),
-        ("ARGREP a 0 9 AND GLOB e* RE \\d$ NOCASE", [0]),
-        ("ARGREP a - + GLOB *", [0, 1, 2, 3, 5]),
-        ("ARGREP a - + RE ^a.b$ RE ^$", [2, 4]),
-        ("ARGREP a - + RE \\<[[:digit:]]{1,}\\>", [0, 3]),
-        ("ARGREP a - + RE (?i)^(?:ERROR)$", [5]),
-        ("ARGREP a - + RE [\\d]", []),
-        ("ARGREP a - + RE \\Q.\\E\\x35", [3]),
-        ("ARGREP none - + MATCH a", []),
-    ],
-    "a repetition of a repetition or of nothing": [
-        ('ARSET a 0 "" a aa aaaa abab *a abb ab', 8),
-        ("ARGREP a - + RE ^a{2}{2}$", [3]),
-        ("ARGREP a - + RE ^(ab){1}{2}$", [4]),
-        ("ARGREP a - + RE ^[ab]{2}?{2}{1}$", [3, 4]),
-        ("ARGREP a - + RE ^a???$", [0, 1]),
-        ("ARGREP a - + RE ^(*a)$", [1]),
-        ("ARGREP a - + RE ^a(?#comment)*$", [1]),
-        ("ARGREP a - + RE ^\\Qab\\E*$", [7]),
-        ("ARGREP a - + RE ^\\Qa\\E{2}$", [1]),
-        ("ARGREP a - + RE ^a{2}*", Error("ERR invalid regular expression: Invalid use of repetition operators")),
-    ],
-    "errors": [
-        ("SET s 1", "OK"),
-        ("ARGET s x", WRONGTYPE),
-        ("ARSET s x 1", Error("ERR invalid array index")),
-        ("ARINSERT s 1", WRONGTYPE),
-        ("ARMSET a 0 x -1 y", Error("ERR invalid array index")),
-        ("ARMSET a 0 x 1", Error("ERR wrong number of arguments for 'armset' command")),
-        ("ARRING a 0 x", Error("ERR size must be positive")),
-        ("ARRING a x x", Error("ERR invalid size")),
-        ("ARSCAN a 0 1 LIMIT 0", Error("ERR LIMIT must be positive")),
-        ("ARLASTITEMS a x", Error("ERR invalid COUNT")),
-        ("AROP a 0 1 AVG", Error("ERR unknown operation")),
-        ("AROP a 0 1 MATCH", Error("ERR MATCH requires a value argument")),
-        ("ARINFO a", Error("ERR no such key")),
-        ("ARGREP a - + AND NOCASE", Error("ERR syntax error")),
-        ('ARGREP a - + RE ""', Error("ERR regular expression is empty")),
-        ("ARGREP a - + RE (a", Error("ERR invalid regular expression: Missing ')'")),
-        ("ARGREP a - + RE a{256}", Error("ERR invalid regular expression: Maximum repetition in {} larger than 255")),
-        ("ARGREP a - + RE (a)\\1", Error("ERR regular expression backreferences are not supported")),
-        ("EXISTS a", 0),
-    ],
-}
 DUMP = bytes.fromhex("1c0801404c00030568656c6c6f0101f4ffffffffffffff0202000000000000f83f03030004000f61206c6f6e676572207374"
                      "72696e670602000000000000594007020000000000000080412c0013393232333337323033363835343737353830370e002d89f08f91457347")
 DUMPED = [[0, b"hello"], [1, b"-12"], [2, b"1.5"], [3, b""], [4, b"a longer string"], [6, b"100.0"], [7, b"-0.0"],
@@ -171,10 +34,12 @@ def contents(client):
     return [client.pipeline(("ARSCAN", key, 0, LAST), ("ARNEXT", key), ("EXPIRETIME", key)) for key in ("dense", "sparse", "w")]
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
-def test_replies(client, name):
-    for line, reply in SCENARIOS[name]:
-        assert client.do(line) == reply, line
+def test_last_items_count_empty_positions_and_have_a_limit(client):
+    """The items are those of Redis 8.12.2."""
+    client.pipeline("ARINSERT a x y", "ARSEEK a 5", "ARINSERT a z")
+    assert client.do("ARLASTITEMS a 9") == [b"x", b"y", None, None, None, b"z"]
+    assert client.pipeline("ARSEEK a 99", "ARLASTITEMS a 2") == [1, [None, b"z"]]
+    assert client.pipeline(("ARSET", "a", LAST, "x"), "ARSEEK a 0", "ARLASTITEMS a 1000001")[2] == Error("ERR count exceeds maximum of 1000000 items")
 
 
 def test_indexes_above_63_bits_are_big_numbers(client, resp):

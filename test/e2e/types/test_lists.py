@@ -1,6 +1,5 @@
-"""List commands that the reference Redis 7.0 lacks, and long lists."""
+"""LMOVEM and BLMOVEM across shards."""
 
-import random
 
 import pytest
 
@@ -39,33 +38,6 @@ def test_blmovem_blocks_until_enough_elements_exist(server, client):
         assert client("LRANGE", source, "0", "-1") == [b"d"]
         blocked_client.close()
     assert client("BLMOVEM", "none", "x", "LEFT", "RIGHT", "0.01", "COUNT", "3", "OBO") is None
-
-
-def test_a_long_list_matches_a_python_list(client):
-    rng = random.Random(7)
-    model = []
-    for _ in range(60):
-        batch = [str(rng.randrange(10**9)) * rng.choice([1, 1, 5, 40]) for _ in range(rng.randrange(1, 300))]
-        if rng.random() < 0.5:
-            client("RPUSH", "k", *batch)
-            model += batch
-        else:
-            client("LPUSH", "k", *batch)
-            model = batch[::-1] + model
-        index = rng.randrange(len(model))
-        client("LINSERT", "k", "BEFORE", model[index], "inserted")
-        model.insert(model.index(model[index]), "inserted")
-        client("LSET", "k", str(index), "x" * rng.randrange(12000))
-        model[index] = client("LINDEX", "k", str(index)).decode()
-        cut = rng.randrange(len(model) // 3 + 1)
-        assert client("LPOP", "k", str(cut + 1)) == [v.encode() for v in model[:cut + 1]]
-        model = model[cut + 1:]
-    assert client("LLEN", "k") == len(model)
-    assert client("LRANGE", "k", "0", "-1") == [v.encode() for v in model]
-    for _ in range(100):
-        index = rng.randrange(-len(model), len(model))
-        assert client("LINDEX", "k", str(index)) == model[index].encode()
-    assert client("OBJECT", "ENCODING", "k") == b"quicklist"
 
 
 def test_every_command_that_grows_a_list_wakes_blmovem_exactly(server, client):

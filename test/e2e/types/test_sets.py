@@ -1,4 +1,4 @@
-"""Set and HyperLogLog cases beyond test/compat: newer commands, randomness, cross-shard operations and restarts."""
+"""Set and HyperLogLog cases beyond test/compat: newer commands, randomness and cross-shard operations."""
 
 import random
 
@@ -114,35 +114,3 @@ def test_scan_of_a_large_set_while_it_changes(client):
             break
     assert {f"stay:{i}".encode() for i in range(5000)} <= seen
     assert iteration > 40
-
-
-@pytest.mark.parametrize("shards", (1, 2, 7))
-def test_stored_results_survive_a_restart(new_server, shards):
-    server = new_server(shards=shards, args={"appendonly": "yes"})
-    client = server.client()
-    for i, key in enumerate(KEYS):
-        client("SADD", key, *range(i, 20 + i * 40))
-        client("SADD", key + ":words", *(f"word {j} of {key}" for j in range(10 + i * 30)))
-    client("SPOP", KEYS[3], 17)
-    client("SPOP", KEYS[4] + ":words", 100)
-    client("SPOP", KEYS[5])
-    client("SMOVE", KEYS[6], KEYS[7], "30")
-    client("SINTERSTORE", "inter", KEYS[8], KEYS[9])
-    client("SUNIONSTORE", "union", KEYS[2] + ":words", KEYS[9], KEYS[10])
-    client("SDIFFSTORE", "diff", KEYS[11], KEYS[1])
-    client("SUNIONSTORE", KEYS[0], KEYS[1], KEYS[2])
-    client("PFADD", "hll", *range(500))
-    client("PFADD", "other", *range(400, 5000))
-    client("PFCOUNT", "hll")
-    client("PFMERGE", "merged", "hll", "other")
-    keys = sorted(client("KEYS", "*"))
-    sets = [key for key in keys if client("TYPE", key) == "set"]
-    before = {key: (set(client("SMEMBERS", key)), client("OBJECT", "ENCODING", key)) for key in sets}
-    counts = [client("PFCOUNT", key) for key in ("hll", "other", "merged")]
-    server.terminate()
-    server.start()
-    client = server.client()
-    assert sorted(client("KEYS", "*")) == keys
-    for key in sets:
-        assert set(client("SMEMBERS", key)) == before[key][0]
-    assert [client("PFCOUNT", key) for key in ("hll", "other", "merged")] == counts

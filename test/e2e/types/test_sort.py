@@ -48,22 +48,3 @@ def test_sort_preserves_pipeline_order(new_server, shards):
         assert isinstance(replies[5], Error) and isinstance(replies[6], Error)
         assert str(replies[6]).startswith("WRONGTYPE")
         assert replies[8] == [b"3", b"2", None]
-
-
-@pytest.mark.parametrize("shards", [1, 3])
-@pytest.mark.parametrize("fsync", ["always", "everysec"])
-def test_sort_store_is_persisted(new_server, shards, fsync):
-    server = new_server(shards=shards, args={"appendonly": "yes", "appendfsync": fsync})
-    client = server.client()
-    client("RPUSH", "list", *ELEMENTS)
-    client("MSET", *[word for i in ELEMENTS for word in (f"weight_{i}", -i)])
-    for i in range(10):
-        assert client("SORT", "list", "BY", "weight_*", "STORE", f"to_{i}") == len(ELEMENTS)
-    if fsync == "always":
-        server.kill()
-    else:
-        assert server.terminate() == 0
-    server.start()
-    client = server.client()
-    for i in range(10):
-        assert client("LRANGE", f"to_{i}", 0, -1) == [b"%d" % e for e in reversed(ELEMENTS)]

@@ -1,10 +1,9 @@
-"""Sorted sets and geo: blocking, large values and restarts."""
+"""Sorted sets: blocking and large values."""
 
 import random
 
 import pytest
 
-from support.replication import DEBUG
 from support.resp import info_number
 from support.wait import wait_for_info, wait_until
 
@@ -34,32 +33,6 @@ def test_zscan_returns_all_stable_members(server, client, seed):
         if cursor == b"0":
             break
     assert sorted(found) == sorted(f"stay:{n}".encode() for n in range(5000))
-
-
-def test_restarts_keep_sorted_sets(new_server, seed):
-    rng = random.Random(seed)
-    server = new_server(shards=3, args={**DEBUG, "appendonly": "yes"})
-    with server.client() as client:
-        for n in range(3000):
-            key = f"z{n % 7}"
-            client("ZADD", key, f"{rng.uniform(-100, 100):.3f}", f"m{rng.randrange(400)}")
-            if n % 10 == 0:
-                client("ZINCRBY", key, "0.1", f"m{rng.randrange(400)}")
-                client("ZPOPMIN", key)
-                client("ZREMRANGEBYRANK", key, "-1", "-1")
-                client("ZMPOP", "2", "none", key, "MAX", "COUNT", "2")
-            if n % 100 == 0:
-                client("ZUNIONSTORE", f"out{n % 3}", "3", "z1", "z2", "z3", "WEIGHTS", "1", "0.3", "7")
-                client("ZRANGESTORE", "part", key, "5", "20")
-                client("GEOADD", "places", f"{rng.uniform(-180, 180)}", f"{rng.uniform(-85, 85)}", f"p{n}")
-        client("GEOSEARCHSTORE", "near", "places", "FROMLONLAT", "0", "0", "BYRADIUS", "8000", "km", "STOREDIST")
-        before = client("DEBUG", "DIGEST")
-        size = client("DBSIZE")
-    server.terminate()
-    server.start(shards=2)
-    with server.client() as client:
-        assert client("DBSIZE") == size
-        assert client("DEBUG", "DIGEST") == before
 
 
 def test_a_large_zset_is_freed_in_the_background(new_server):

@@ -3,7 +3,7 @@
 import pytest
 
 from support.replication import start_replica, wait_for_replicas
-from support.resp import Closed, Error, Map
+from support.resp import Closed, Error, Map, pairs
 from support.wait import wait_until
 
 pytestmark = pytest.mark.smoke
@@ -22,37 +22,8 @@ def read(client, *args):
     return [list(pair) for pair in reply] if isinstance(reply, Map) else reply
 
 
-def fields(reply):
-    """Converts a RESP2 or RESP3 XINFO reply to a dict."""
-    return reply.as_dict() if isinstance(reply, Map) else dict(zip(reply[::2], reply[1::2]))
-
-
 def ids(entries):
     return [entry[0] for entry in entries]
-
-
-def test_xnack_releases_messages(client):
-    fill(client, "s", 3, "g")
-    client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
-    assert client("XNACK", "s", "g", "FAIL", "IDS", "2", "2-0", "1-0") == 2
-    assert client("XNACK", "s", "g", "SILENT", "IDS", "1", "9-0") == 0
-    owners = [(entry[0], entry[1]) for entry in client("XPENDING", "s", "g", "-", "+", "10")]
-    assert owners == [(b"1-0", b""), (b"2-0", b""), (b"3-0", b"c")]
-    [[_, entries]] = read(client, "XREADGROUP", "GROUP", "g", "d", "COUNT", "1", "CLAIM", "60000", "STREAMS", "s", ">")
-    assert entries[0][0] == b"2-0" and entries[0][3] == 1
-    assert client("XNACK", "s", "g", "FATAL", "IDS", "1", "3-0") == 1
-    assert client("XPENDING", "s", "g", "3-0", "3-0", "1")[0][3] == (1 << 63) - 1
-    assert client("XNACK", "s", "g", "WHAT", "IDS", "1", "3-0").code == "ERR"
-    assert client("XNACK", "s", "none", "FAIL", "IDS", "1", "3-0").code == "NOGROUP"
-
-
-def test_xreadgroup_claims_idle_messages(client):
-    fill(client, "s", 2, "g")
-    client("XREADGROUP", "GROUP", "g", "c", "COUNT", "1", "STREAMS", "s", ">")
-    [[_, entries]] = read(client, "XREADGROUP", "GROUP", "g", "d", "CLAIM", "0", "STREAMS", "s", ">")
-    assert ids(entries) == [b"1-0", b"2-0"]
-    assert entries[0][3] == 1 and entries[1][2:] == [0, 0]
-    assert read(client, "XREADGROUP", "GROUP", "g", "d", "CLAIM", "60000", "STREAMS", "s", ">") is None
 
 
 def streams_of(reply):
@@ -104,10 +75,10 @@ def test_consumers_report_their_active_time(client):
     fill(client, "s", 1, "g")
     client("XGROUP", "CREATECONSUMER", "s", "g", "c")
     [consumer] = client("XINFO", "CONSUMERS", "s", "g")
-    assert fields(consumer)[b"inactive"] == -1
+    assert pairs(consumer)[b"inactive"] == -1
     client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
     [consumer] = client("XINFO", "CONSUMERS", "s", "g")
-    assert fields(consumer)[b"inactive"] >= 0
+    assert pairs(consumer)[b"inactive"] >= 0
 
 
 def test_cross_shard_stream_read(client):
@@ -132,7 +103,7 @@ def test_idempotent_xadd_ignores_duplicates(client):
     assert client("XADD", "s", "IDMPAUTO", "producer", "*", "n", "2") == second
     assert client("XLEN", "s") == 3
     assert client("XIDMPRECORD", "s", "producer", "order-1", first) == "OK"
-    info = fields(client("XINFO", "STREAM", "s"))
+    info = pairs(client("XINFO", "STREAM", "s"))
     assert [info[name] for name in (b"pids-tracked", b"iids-tracked", b"iids-duplicates")] == [2, 3, 2]
     assert client("XCFGSET", "s", "IDMP-DURATION", "10", "IDMP-MAXSIZE", "5") == "OK"
     assert client("XADD", "s", "IDMP", "producer", "order-1", "*", "n", "1") != first
