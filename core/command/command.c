@@ -430,6 +430,17 @@ bool command_keys_find(const struct command *c, int argc, const struct bytes *ar
     return true;
 }
 
+bool command_keys_may_block(const struct command *command, int argc, const struct bytes *argv) {
+    if (!(command->flags & CMD_BLOCKING) || command->keyspec_count == 0)
+        return false;
+    if (command->keys[0].find != KEYFIND_STREAMS)
+        return true;
+    for (int i = 1; i < argc; i++)
+        if (bytes_is_word(argv[i], "block"))
+            return true;
+    return false;
+}
+
 /* ---- group names ---- */
 
 const char *command_group_name(enum command_group group) {

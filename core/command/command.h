@@ -347,6 +347,9 @@ void command_keys_deinit(struct command_keys *keys);
 bool command_keys_find(const struct command *c, int argc, const struct bytes *argv,
                        struct command_keys *keys) ATTR_MUST_USE;
 
+/* True if the command may block on its keys. XREAD and XREADGROUP need the option BLOCK for that. */
+bool command_keys_may_block(const struct command *command, int argc, const struct bytes *argv);
+
 /* True if a JSONPath has a filter, wildcard, slice, union or recursive descent, so that its matches depend on more of
  * the document than the one place that it names. The result for an invalid path is unspecified. */
 bool command_path_is_query(struct bytes path);

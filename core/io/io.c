@@ -230,6 +230,8 @@ void io__sleep_watched(struct io *io, struct pollfd *fds, unsigned count, int64_
 
 /* ---- listeners, streams, files ---- */
 
+enum { IO_STAMPED_READS = 32 }; /* enough for a login, and for a worker's commands between two jobs */
+
 enum err io_listener_start(struct io *io, struct io_listener *listener) {
     return io->ops->listener_start(io, listener);
 }
@@ -238,19 +240,70 @@ void io_listener_stop(struct io *io, struct io_listener *listener) {
     io->ops->listener_stop(io, listener);
 }
 
+static void stream_set_stamped(struct io_stream *stream, bool is_stamped) {
+    (void)setsockopt(stream->fd, SOL_SOCKET, SO_TIMESTAMPNS, &(int){is_stamped}, sizeof(int));
+    stream->flags &= ~(uint32_t)IO_STREAM_STAMPED;
+    stream->flags |= is_stamped ? IO_STREAM_STAMPED : 0;
+    stream->stamped_reads_left = IO_STAMPED_READS;
+    stream->arrived_ns = 0;
+}
+
 enum err io_stream_start(struct io *io, struct io_stream *stream, const struct io_stream_ops *ops, int fd) {
     *stream = (struct io_stream){.ops = ops, .fd = fd, .backend = io};
+    if (io->stamps_new_streams)
+        stream_set_stamped(stream, true);
     return io->ops->stream_start(io, stream);
 }
 
-int64_t io_stream_input_age_ms(const struct io *io, const struct io_stream *stream) {
+/* The kernel's timestamps are of the wall clock, which may be set back. */
+static int64_t arrival_of_stamp(const struct cmsghdr *header) {
+    struct timespec stamp, now;
+    memcpy(&stamp, CMSG_DATA(header), sizeof stamp);
+    must(clock_gettime(CLOCK_REALTIME, &now) == 0);
+    int64_t age_ns = (int64_t)(now.tv_sec - stamp.tv_sec) * NS_PER_S + (now.tv_nsec - stamp.tv_nsec);
+    return io__monotonic_ns() - MAX_OF(age_ns, 0);
+}
+
+ssize_t io__recv_stamped(struct io_stream *stream, void *to, size_t bytes) {
+    if (stream->stamped_reads_left-- == 0)
+        stream_set_stamped(stream, false);
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct timespec))];
+    struct msghdr message = {.msg_iov = &(struct iovec){to, bytes},
+                             .msg_iovlen = 1,
+                             .msg_control = control,
+                             .msg_controllen = sizeof control};
+    ssize_t received = recvmsg(stream->fd, &message, MSG_DONTWAIT);
+    if (received <= 0)
+        return received;
+    const struct cmsghdr *header = CMSG_FIRSTHDR(&message);
+    stream->arrived_ns =
+        header != NULL && header->cmsg_type == SCM_TIMESTAMPNS ? arrival_of_stamp(header) : 0;
+    return received;
+}
+
+/* Without a timestamp, the kernel knows the age of TCP input in ticks of up to 10 ms. */
+static int64_t stream_estimate_arrival(const struct io *io, const struct io_stream *stream) {
     struct tcp_info info;
     struct timespec tick;
-    if (!io->ops->has_sockets ||
-        getsockopt(stream->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}) != 0)
-        return 0;
+    if (getsockopt(stream->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}) != 0)
+        return io_now_ns(io);
     must(clock_getres(CLOCK_MONOTONIC_COARSE, &tick) == 0);
-    return MAX_OF((int64_t)info.tcpi_last_data_recv - (tick.tv_nsec + NS_PER_MS - 1) / NS_PER_MS, 0);
+    int64_t age_ns = ((int64_t)info.tcpi_last_data_recv - 1) * NS_PER_MS - tick.tv_nsec;
+    return MIN_OF(io__monotonic_ns() - age_ns, io_now_ns(io));
+}
+
+int64_t io_stream_arrival_ns(struct io *io, struct io_stream *stream) {
+    if (!io->ops->has_sockets)
+        return stream->arrived_ns != 0 ? stream->arrived_ns : io_now_ns(io);
+    io->stamps_new_streams = true;
+    stream->stamped_reads_left = IO_STAMPED_READS;
+    if (!(stream->flags & IO_STREAM_STAMPED)) {
+        stream_set_stamped(stream, true);
+        io->ops->stream_pause(io, stream); /* ends a multishot receive, and the next follows the flags */
+    }
+    if (stream->arrived_ns == 0)
+        stream->arrived_ns = stream_estimate_arrival(io, stream);
+    return stream->arrived_ns;
 }
 
 void io_stream_enable_nagle(struct io *io, const struct io_stream *stream) {
@@ -382,7 +435,11 @@ bool io__detach(struct io *io, struct io_stream *stream) {
 }
 
 bool io_stream_detach(struct io *io, struct io_stream *stream) {
-    struct io_stream kept = {.ops = stream->ops, .fd = stream->fd, .tls = stream->tls};
+    struct io_stream kept = {.ops = stream->ops,
+                             .fd = stream->fd,
+                             .flags = stream->flags & IO_STREAM_STAMPED,
+                             .tls = stream->tls,
+                             .arrived_ns = stream->arrived_ns};
     if ((stream->tls && !io_tls__is_settled(stream->tls)) || !io__detach(io, stream))
         return false;
     *stream = kept;
@@ -391,7 +448,10 @@ bool io_stream_detach(struct io *io, struct io_stream *stream) {
 
 enum err io_stream_attach(struct io *io, struct io_stream *stream) {
     struct io_tls_stream *tls = stream->tls;
+    int64_t arrived_ns = stream->arrived_ns;
+    io->stamps_new_streams |= (stream->flags & IO_STREAM_STAMPED) != 0;
     enum err e = io_stream_start(io, stream, stream->ops, stream->fd);
+    stream->arrived_ns = arrived_ns;
     if (tls && e == ERR_OK) {
         io_tls__prepare(io);
         stream->tls = tls;

@@ -126,7 +126,8 @@ void io_wake(struct io *io);
  * received or is receiving. It may be true for no reason, but after true, a sleeping poll returns soon. */
 bool io_has_input(struct io *io);
 
-/* True if a stream has begun to receive, or begun again, since the last poll. */
+/* True if a stream has begun to receive, or begun again, since the last poll. Also true if that poll has received a
+ * stamped stream's data, and left the end of its input to the next. */
 bool io_has_new_receiver(const struct io *io);
 
 /* The two functions are called on the owner's thread, inside a poll that has no event so far. Between them, the poll
@@ -203,6 +204,7 @@ struct io_stream {
     uint32_t backend_slot;
     uint32_t flags;
     uint8_t idle_resends;        /* io_uring: resends in a row that found the socket full */
+    uint8_t stamped_reads_left;  /* see io_stream_arrival_ns */
     _Atomic size_t unsent_bytes; /* what the backend still holds of a short send; any thread may read it */
     uint64_t sent_iteration;     /* iteration of the last io_stream_send */
     struct bytes sending;        /* the data of the last io_stream_send */
@@ -214,6 +216,7 @@ struct io_stream {
     struct io *backend;
     struct io_tls_stream *tls; /* NULL without TLS and after closing; the owner may test it */
     struct link link;          /* in a list of the backend */
+    int64_t arrived_ns;        /* of the latest data, while the stream is stamped; 0: unknown */
 };
 
 /* Starts a TCP connection to an IP address without blocking, from `source_ip` unless that is NULL. Gives a descriptor
@@ -241,9 +244,12 @@ void io_stream_expect_backlog(struct io_stream *stream);
  * on_data. Borrows `to` until the next on_data or on_closed. */
 void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes);
 
-/* At least this much time has passed since the stream's latest data arrived. The kernel counts it in ticks of up to 10
- * ms. 0 unless the stream is a real TCP socket. */
-int64_t io_stream_input_age_ms(const struct io *io, const struct io_stream *stream);
+/* A time by which the stream's latest data had arrived. It is exact for a *stamped* stream, whose receives get the
+ * kernel's timestamps. Otherwise it is up to 20 ms late for a TCP socket, and the time of the last poll for others.
+ *
+ * Such a receive costs more. So a stream is stamped only for some receives after each call, and for its first ones if
+ * its io has had such a call. */
+int64_t io_stream_arrival_ns(struct io *io, struct io_stream *stream);
 
 /* Turns Nagle's algorithm on. Does nothing unless the stream is a real TCP socket. */
 void io_stream_enable_nagle(struct io *io, const struct io_stream *stream);

@@ -72,6 +72,7 @@ struct io {
     uint64_t syscalls;
     struct io_sleep_watcher *watcher; /* of the next or the running poll; may be NULL */
     bool has_new_receiver;            /* see io_has_new_receiver */
+    bool stamps_new_streams;          /* see io_stream_arrival_ns */
     _Atomic int64_t now_ns;           /* monotonic clock of the last poll */
     _Atomic int64_t wall_ms;          /* wall clock of the last poll */
     _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
@@ -91,6 +92,7 @@ enum {
     /* Set by io_stream_expect_backlog. Only io_uring needs it, because the other backends bound every read. */
     IO_STREAM_HAS_BACKLOG = 1 << 6,
     IO_STREAM_KEEPS_SOCKET = 1 << 7, /* by io_stream_keep_socket */
+    IO_STREAM_STAMPED = 1 << 15,     /* see io_stream_arrival_ns; it must receive with io__recv_stamped */
 
     /* io_uring: operations in flight. */
     IO_STREAM_RECV_ARMED = 1 << 8,
@@ -147,6 +149,9 @@ size_t io__send_now(struct io_stream *stream, struct bytes data);
 
 /* Sends on a kernel socket until it is full. Returns the bytes sent, or -errno. */
 ssize_t io__send_what_fits(const struct io_stream *stream, struct bytes data);
+
+/* recv(2) without blocking, for a stream with IO_STREAM_STAMPED. Sets arrived_ns, and in the end clears that flag. */
+ssize_t io__recv_stamped(struct io_stream *stream, void *to, size_t bytes);
 
 /* Like io_stream_detach, but the stream keeps only its socket. The caller takes over any TLS state. */
 bool io__detach(struct io *io, struct io_stream *stream);

@@ -77,7 +77,7 @@ static bool watch(struct epoll *e, struct io_stream *stream) {
     uint32_t have = stream->flags & (IO_STREAM_WATCH_IN | IO_STREAM_WATCH_OUT);
     if (wanted == have)
         return true;
-    uint32_t events = (wanted & IO_STREAM_WATCH_IN ? (uint32_t)EPOLLIN : 0) |
+    uint32_t events = (wanted & IO_STREAM_WATCH_IN ? (uint32_t)(EPOLLIN | EPOLLRDHUP) : 0) |
                       (wanted & IO_STREAM_WATCH_OUT ? (uint32_t)EPOLLOUT : 0);
     int op = !have ? EPOLL_CTL_ADD : wanted ? EPOLL_CTL_MOD : EPOLL_CTL_DEL;
     if (control(e, op, stream->fd, events, stream, TAG_STREAM) < 0)
@@ -158,7 +158,7 @@ static void close_streams(struct epoll *e) {
 
 /* ---- receiving ---- */
 
-static void receive(struct epoll *e, struct io_stream *stream) {
+ATTR_HOT_INLINE void receive(struct epoll *e, struct io_stream *stream, bool is_stamped) {
     size_t space;
     char *to = io_reaped__free_space(&e->reaped, &space);
     if (space < RECV_BYTES_MIN)
@@ -166,7 +166,7 @@ static void receive(struct epoll *e, struct io_stream *stream) {
     e->base.syscalls++;
     space = MIN_OF(space, RECV_BYTES);
     to = io_reaped__follow_plan(stream, to, &space);
-    ssize_t n = recv(stream->fd, to, space, MSG_DONTWAIT);
+    ssize_t n = is_stamped ? io__recv_stamped(stream, to, space) : recv(stream->fd, to, space, MSG_DONTWAIT);
     if (n > 0) {
         io_reaped__data(&e->reaped, stream, (size_t)n);
     } else if (n == 0) {
@@ -180,12 +180,24 @@ static void receive(struct epoll *e, struct io_stream *stream) {
     }
 }
 
-static void handle_stream(struct epoll *e, struct io_stream *stream, uint32_t events) {
-    const uint32_t error_events = EPOLLERR | EPOLLHUP;
-    if ((stream->flags & IO_STREAM_WATCH_OUT) && (events & (EPOLLOUT | error_events)))
+static bool is_readable(const struct io_stream *stream, uint32_t events) {
+    return (stream->flags & IO_STREAM_WATCH_IN) && (events & (EPOLLIN | EPOLLERR | EPOLLHUP));
+}
+
+ATTR_NOINLINE static void handle_unusual_stream(struct epoll *e, struct io_stream *stream, uint32_t events) {
+    if ((stream->flags & IO_STREAM_WATCH_OUT) && (events & (EPOLLOUT | EPOLLERR | EPOLLHUP)))
         send_rest(e, stream);
-    if ((stream->flags & IO_STREAM_WATCH_IN) && (events & (EPOLLIN | error_events)))
-        receive(e, stream);
+    if (!is_readable(stream, events))
+        return;
+    e->base.has_new_receiver |= (events & EPOLLRDHUP) != 0;
+    receive(e, stream, (stream->flags & IO_STREAM_STAMPED) != 0);
+}
+
+static void handle_stream(struct epoll *e, struct io_stream *stream, uint32_t events) {
+    if (UNLIKELY(stream->flags & (IO_STREAM_WATCH_OUT | IO_STREAM_STAMPED)))
+        handle_unusual_stream(e, stream, events);
+    else if (is_readable(stream, events))
+        receive(e, stream, false);
 }
 
 /* ---- accepting ---- */

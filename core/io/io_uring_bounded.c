@@ -52,7 +52,8 @@ void io_uring_bounded__trim(struct uring *u) {
 /* Returns the bytes received, or -errno. */
 static int bounded_recv(struct uring *u, struct io_stream *stream, char *to, size_t bytes) {
     u->base.syscalls++;
-    ssize_t received = recv(stream->fd, to, bytes, MSG_DONTWAIT);
+    ssize_t received = stream->flags & IO_STREAM_STAMPED ? io__recv_stamped(stream, to, bytes)
+                                                         : recv(stream->fd, to, bytes, MSG_DONTWAIT);
     if (received < 0)
         return -errno;
     if ((size_t)received < MIN_OF(bytes, BACKLOG_END_BYTES))

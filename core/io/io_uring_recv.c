@@ -22,7 +22,7 @@
  * harm to whole buffers.
  *
  * A multishot receive has no limit, and may take megabytes in one poll. So a stream with a planned receive or a backlog
- * uses io_uring_bounded.c instead, once the multishot request has ended.
+ * uses io_uring_bounded.c instead, once the multishot request has ended. So does a stamped one.
  *
  * A request ends on -ENOBUFS or completion queue overflow. It is re-armed when its last completion is handled, and
  * submitted after the recycled buffers are published.
@@ -183,7 +183,7 @@ void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
         return;
     stream->flags |= IO_STREAM_RECV_ARMED; /* I3 */
     u->base.has_new_receiver = true;
-    if (stream->recv_bytes != 0 || (stream->flags & IO_STREAM_HAS_BACKLOG)) {
+    if (stream->recv_bytes != 0 || (stream->flags & (IO_STREAM_HAS_BACKLOG | IO_STREAM_STAMPED))) {
         stream->flags |= IO_STREAM_RECV_BOUNDED;
         io_uring_ring__poll(u, stream->fd, POLLIN,
                             io_uring_ring__user_data(u, URING_READABLE, stream->backend_slot));

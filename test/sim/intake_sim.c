@@ -19,7 +19,8 @@ static const struct race {
     const char *setup;     /* the first client sends this, which is then confirmed; may be NULL */
     const char *confirm;   /* the second client sends this until it gets... */
     const char *confirmed; /* ...a reply that contains this */
-    const char *first;     /* NULL: the first client disconnects */
+    const char *first;     /* may be NULL */
+    bool leaves;           /* the first client then disconnects */
     const char *second;
     const char *replies; /* to `second`, without the PONG */
 } races[] = {
@@ -31,14 +32,27 @@ static const struct race {
     {.setup = "SUBSCRIBE %1$s\r\n",
      .confirm = "PUBSUB NUMSUB %1$s\r\n",
      .confirmed = "\r\n:1\r\n",
+     .leaves = true,
      .second = "PUBLISH %1$s x\r\n",
      .replies = ":0\r\n"},
     {.setup = "CLIENT SETNAME %1$s\r\nBRPOP %1$s 0\r\n",
      .confirm = "CLIENT LIST NAME %1$s\r\n",
      .confirmed = "flags=b",
+     .leaves = true,
      .second = "LPUSH %1$s x\r\nLLEN %1$s\r\n",
      .replies = ":1\r\n:1\r\n"},
     {.first = "BRPOP %1$s 0\r\n", .second = "LPUSH %1$s x\r\nLLEN %1$s\r\n", .replies = ":1\r\n:0\r\n"},
+    {.first = "PUBLISH a%1$s x\r\nSUBSCRIBE %1$s\r\n",
+     .second = "PUBLISH %1$s x\r\nBLPOP %1$s 0.0001\r\n",
+     .replies = ":1\r\n*-1\r\n"},
+    {.first = "LPUSH %1$s x\r\nBLMOVE %1$s a%1$s LEFT LEFT 0\r\n",
+     .leaves = true,
+     .second = "LLEN a%1$s\r\n",
+     .replies = ":1\r\n"},
+    {.first = "LPUSH %1$s x\r\nBLMOVE %1$s a%1$s LEFT LEFT 0\r\n",
+     .leaves = true,
+     .second = "LLEN a%1$s\r\nBLPOP %1$s 0.0001\r\n",
+     .replies = ":1\r\n*-1\r\n"},
 };
 
 static void step(struct harness *h) {
@@ -85,7 +99,7 @@ static void run_race(struct harness *h, int second, const struct race *race, con
     }
     if (race->first != NULL)
         send_commands(h, first, race->first, name);
-    else
+    if (race->leaves)
         io_sim_shutdown(h->sim, first);
     io_sim_advance(h->sim, ARRIVAL_NS);
     call(h, second, race->second, name, &replies);

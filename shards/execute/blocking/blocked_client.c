@@ -90,7 +90,7 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
                                           const unsigned *key_part) {
     struct blocked_client *w = make(request, x->argc, how->argv ? how->argv : x->argv);
     const struct blocking_conn *client = blocking_conn_find(request->to.conn);
-    w->arrived_ms = client != NULL ? client->arrived_ms : 0;
+    w->arrived_ns = client != NULL ? client->arrived_ns : 0;
     w->timeout_ms = how->timeout_ms;
     w->retry_at_ms = how->retry_at_ms;
     w->is_null_array = how->is_null_array;

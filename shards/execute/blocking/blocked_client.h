@@ -101,7 +101,7 @@ struct blocked_client {
     /* Constant; any thread. Only the coordinator may use request.to.conn. */
     struct request request; /* request.argv points to the copy in `argv` */
     struct bytes *argv;
-    int64_t arrived_ms;  /* blocking_conn.arrived_ms; 0 for WAIT and WAITAOF */
+    int64_t arrived_ns;  /* blocking_conn.arrived_ns */
     int64_t timeout_ms;  /* from the moment the coordinator learns of the wait; 0: none */
     uint64_t epoch;      /* WAITAOF: the epoch marker that must be durable; 0: none */
     uint64_t repl_round; /* WAIT, WAITAOF: the replication round with the client's writes; 0 once merged */

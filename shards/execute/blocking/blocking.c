@@ -27,7 +27,6 @@
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
 
-enum { BLOCKING_LATE_MS = 4 };  /* the kernel does not resolve a shorter delay */
 enum { BLOCKING_RETRY_MS = 1 }; /* delay before trying again to unblock a claimed client */
 
 void blocking_init(struct blocking *blocking) {
@@ -71,6 +70,7 @@ static void detach(struct shard *shard, struct blocked_client *w, unsigned excep
     w->request.to.conn->blocked_client = NULL;
     w->request.to.conn->feature_bytes -= w->counted_bytes;
     w->request.to.conn->is_served = false;
+    blocking_conn_get(w->request.to.conn)->arrived_ns = io_fresh_ns(shard->io);
     wake_index_remove(shard->server, w->request.to.conn);
     blocking->count--;
     blocking->timed_count -= w->timeout_ms != 0;
@@ -239,19 +239,14 @@ enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id,
                     is_error ? BLOCKED_CLIENT_END_UNBLOCK_ERROR : BLOCKED_CLIENT_END_UNBLOCK_TIMEOUT);
 }
 
-/* A shard reads its input late if it was busy with a slow command. Only the kernel knows how late. Asking costs a
- * system call, so a shard that has just routed another such command does not. A command that has waited in the
- * connection's buffer takes its place now, as in Redis. */
+/* A command that has waited behind a blocked one takes its place when that ends, as in Redis. */
 void blocking_note_arrival(struct shard *shard, struct conn *conn) {
-    struct blocking *blocking = shard->blocking;
-    if (shard->host.now_ms - blocking->routed_ms >= BLOCKING_LATE_MS && shard->server->shard_count > 1)
-        blocking->late_iteration = shard->iteration;
-    blocking->routed_ms = blocking_conn_get(conn)->arrived_ms = shard->host.now_ms;
-    if (blocking->late_iteration != shard->iteration || conn->input.query.len != 0)
+    if (shard->server->shard_count == 1) {
+        blocking_conn_get(conn)->arrived_ns = 0;
         return;
-    int64_t age_ms = io_stream_input_age_ms(shard->io, &conn->stream);
-    int64_t arrived_ms = io_fresh_ns(shard->io) / NS_PER_MS + 1 - age_ms;
-    blocking_conn_get(conn)->arrived_ms = MIN_OF(arrived_ms, shard->host.now_ms);
+    }
+    int64_t arrived_ns = io_stream_arrival_ns(shard->io, &conn->stream);
+    blocking_conn_get(conn)->arrived_ns = MAX_OF(arrived_ns, blocking_conn_get(conn)->arrived_ns);
 }
 
 void blocking_conn_closing(struct conn *conn) {

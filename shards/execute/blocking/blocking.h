@@ -15,8 +15,6 @@ struct blocking {
     struct link ended;        /* unblocked clients with parts still to be returned, by `link` */
     unsigned count;           /* the number of blocked clients */
     unsigned timed_count;     /* the number of blocked clients with a timeout */
-    int64_t routed_ms;        /* when a command that may block was last routed */
-    uint64_t late_iteration;  /* an iteration that may have read its input late */
     struct timer_wheel wheel; /* the timeouts, in milliseconds of the monotonic clock */
 };
 
@@ -50,8 +48,8 @@ enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id,
  * The statistics count the call as rejected or else as failed. May free `w`. */
 void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes error, bool is_rejected);
 
-/* Records when the command that may block has arrived, which decides its place in the wait queues. Call it before
- * sending the command, on the shard's own thread. */
+/* Records when the command that may block on keys has arrived, which decides its place in the wait queues. Call it
+ * before sending the command, on the shard's own thread. */
 void blocking_note_arrival(struct shard *shard, struct conn *conn);
 
 /* Ends the wait of a client whose connection is being closed, or whose peer has left (conn_host.on_abandoned).

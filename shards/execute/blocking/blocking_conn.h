@@ -12,7 +12,8 @@ struct blocking_conn {
     atomic_bool has_left;  /* closed, or the peer has left */
     atomic_bool is_closed; /* no reply can reach the peer */
 
-    int64_t arrived_ms; /* the command that may block had arrived by then; monotonic; goes with the request */
+    int64_t
+        arrived_ns; /* of the command that may block, and not before the last one ended; goes with the request */
     struct wake_entry *wake_entry; /* the indexed command, or NULL; goes with the request (wake_index.h) */
 
     /* Coordinator only. */

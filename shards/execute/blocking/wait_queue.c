@@ -91,7 +91,7 @@ static bool is_move(const struct blocked_client *w) {
 static struct link *find_place(struct wait_queue_key *key, const struct blocked_client *w) {
     struct link *place = &key->entries;
     while (place->prev != &key->entries &&
-           CONTAINER_OF(place->prev, struct wait_queue_entry, link)->part->client->arrived_ms > w->arrived_ms)
+           CONTAINER_OF(place->prev, struct wait_queue_entry, link)->part->client->arrived_ns > w->arrived_ns)
         place = place->prev;
     return place;
 }

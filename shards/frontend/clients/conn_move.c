@@ -122,7 +122,8 @@ void conn_move_request(struct shard *shard, uint64_t conn_id, unsigned to) {
 /* Step 1. Returns false for a connection that another feature has suspended, and expects to find in its list. */
 static bool try_hold(struct shard *shard, struct conn *conn) {
     if (conn->is_reading || (link_is_linked(&conn->paused_link) && !conn->is_waiting_for_turn) ||
-        writer_hold_has(shard, conn->id) || shard_conn_of(conn)->solo != NULL)
+        writer_hold_has(shard, conn->id) || shard_conn_of(conn)->solo != NULL ||
+        intake_debt_prevents_move(conn))
         return false;
     conn->is_blocked = true;
     conn->is_waiting_for_turn = false;

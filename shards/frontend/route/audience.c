@@ -48,10 +48,13 @@ static bool audience_is_always_there(const struct command *command) {
            (command->group == GROUP_STREAM && (command->flags & CMD_DENYOOM));
 }
 
-/* True for a write that may take what a blocking command has come for. Blocking commands themselves are ordered by
- * their wait queues. */
-static bool audience_competes(const struct command *command) {
-    return (command->group == GROUP_LIST || command->group == GROUP_ZSET) && !(command->flags & CMD_BLOCKING);
+/* True if the command may use a key of a type on which clients block. */
+static bool audience_shares_keys(const struct command *command) {
+    unsigned group = command->group;
+    if (group == GROUP_LIST || group == GROUP_ZSET || group == GROUP_GEO || group == GROUP_STREAM ||
+        group == GROUP_GENERIC || group == GROUP_SERVER || group == GROUP_SCRIPTING)
+        return (command->flags & (CMD_READONLY | CMD_WRITE)) != 0;
+    return command->id == COMMAND_WATCH || wake_index_may_wake(command);
 }
 
 unsigned audience_kinds_of(const struct command *command) {
@@ -62,14 +65,18 @@ unsigned audience_kinds_of(const struct command *command) {
     if (command->scope == SCOPE_MULTI)
         return AUDIENCE_EXEC;
     if (route_is_push(command))
-        return AUDIENCE_ANNOUNCES;
+        return AUDIENCE_LISTENS;
     if (command->group == GROUP_SCRIPTING && (command->flags & CMD_MAY_WRITE))
         return AUDIENCE_BLOCKED | AUDIENCE_EVENTS | AUDIENCE_SUBSCRIBED;
-    unsigned kinds = command->flags & CMD_BLOCKING ? AUDIENCE_ANNOUNCES : 0;
-    if (command->flags & CMD_WRITE)
-        kinds |= AUDIENCE_EVENTS |
-                 (audience_competes(command) || wake_index_may_wake(command) ? AUDIENCE_BLOCKED : 0);
-    return kinds;
+    return (command->flags & CMD_WRITE ? AUDIENCE_EVENTS : 0) |
+           (audience_shares_keys(command) ? AUDIENCE_BLOCKED : 0);
+}
+
+/* True if commands with these kinds together must wait. */
+static bool audience_is_possible(const struct shard *shard, unsigned kinds) {
+    if ((kinds & AUDIENCE_LISTENS) && audience_matters(shard, AUDIENCE_EVENTS))
+        kinds |= AUDIENCE_BLOCKED;
+    return audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_LISTENS | AUDIENCE_EXEC));
 }
 
 static unsigned audience_kinds_of_queue(const struct conn *conn) {
@@ -77,7 +84,7 @@ static unsigned audience_kinds_of_queue(const struct conn *conn) {
     unsigned kinds = 0;
     for (unsigned i = 0; queued != NULL && i < queued->count; i++)
         kinds |= audience_kinds_of(queued->items[i].command);
-    return kinds & ~(unsigned)AUDIENCE_ANNOUNCES;
+    return kinds;
 }
 
 /* Returns the window's first command that arrived after the connection's last wait began, or NULL. */
@@ -99,8 +106,8 @@ static struct conn_request *audience_find_uncleared(const struct conn *conn, str
 }
 
 static enum intake_rank audience_rank(const struct conn_window *window) {
-    for (int i = 0; i < window->count; i++)
-        if (audience_kinds_of(window->requests[i].command) & AUDIENCE_ANNOUNCES)
+    for (const struct conn_request *r = window->requests; r < window->requests + window->count; r++)
+        if (intake_debt_is_announcement(r->command, r->argc, r->argv))
             return INTAKE_ANNOUNCER;
     return INTAKE_OTHER;
 }
@@ -109,15 +116,14 @@ const struct conn_request *audience_check_window(struct shard *shard, struct con
     struct conn_window *window = &conn->host->window;
     if (conn->host != &shard->host) /* the stream from a primary */
         return NULL;
-    bool announces = (kinds & AUDIENCE_ANNOUNCES) != 0;
     if (kinds & AUDIENCE_EXEC)
         kinds |= audience_kinds_of_queue(conn);
     struct conn_request *first = NULL;
-    if (audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_ANNOUNCES | AUDIENCE_EXEC))) {
+    if (audience_is_possible(shard, kinds)) {
         shard_conn_of(conn)->route.looks_ahead = true;
         first = audience_find_uncleared(conn, window);
     }
-    if (first != NULL && intake_wait_try_clear(shard, conn, announces ? INTAKE_ANNOUNCER : INTAKE_OTHER))
+    if (first != NULL && intake_wait_try_clear(shard, conn, audience_rank(window)))
         first = NULL;
     if (first != NULL)
         first->is_simple = false;
@@ -139,20 +145,19 @@ bool audience_postpone_input(struct shard *shard, struct conn *conn, unsigned la
     unsigned kinds = later_kinds;
     for (int i = 0; i < window->count; i++)
         kinds |= audience_kinds_of(window->requests[i].command);
-    enum intake_rank rank = kinds & AUDIENCE_ANNOUNCES ? INTAKE_ANNOUNCER : INTAKE_OTHER;
-    if (!audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_ANNOUNCES | AUDIENCE_EXEC)) ||
-        intake_wait_try_clear(shard, conn, rank))
+    enum intake_rank rank = audience_rank(window);
+    if (!audience_is_possible(shard, kinds) || intake_wait_try_clear(shard, conn, rank))
         return false;
     intake_wait_suspend(shard, conn, rank);
     return true;
 }
 
 void audience_note_routed(const struct shard *shard, struct conn *conn, const struct request *r) {
-    if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK)) {
-        audience_enable(shard, AUDIENCE_BLOCKED);
+    if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK) && r->command->keyspec_count != 0) {
+        audience_enable(shard, AUDIENCE_BLOCKED | AUDIENCE_LISTENS);
     } else if (UNLIKELY(route_is_push(r->command))) {
         audience_enable(shard, AUDIENCE_SUBSCRIBED);
         if (conn->host == &shard->host)
-            intake_debt_note_subscribing(conn);
+            intake_debt_await_replies(conn);
     }
 }

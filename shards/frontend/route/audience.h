@@ -1,15 +1,18 @@
 /* audience.h: decides which commands wait for the intake of other shards (shards/request/waiting/intake_wait.h).
  *
- * The *audience* of a command are the clients that it may serve or count: subscribers, and clients that are blocked on
- * its keys. One of them may have announced itself or disconnected just before, on another shard. A command that can
- * have an audience therefore waits, with the rest of its window, until that input has been taken in:
+ * The *audience* of a command are the clients that it may serve or count, or whose pop it may show: subscribers, and
+ * clients in a blocking command on its keys. One of them may have announced itself or disconnected just before, on
+ * another shard. A command that can have an audience therefore waits, with the rest of its window, until that input has
+ * been taken in:
  *
  *   command                                     waits
  *   PUBLISH, XADD, PUBSUB, CLIENT LIST          always
- *   a write of a list or sorted set; RENAME     once any client has used a command that may block
+ *   one on lists, sorted sets, streams, or      once any client has used a command that may block on keys
+ *   keys of any type; a script
  *   any write                                   while keyspace events report writes
- *   a script that may write                     in each of these cases, and once any client has subscribed, or has
- *                                               called a script that may publish
+ *   SUBSCRIBE                                   if both hold, so that it gets no event of an earlier pop
+ *   a script that may write                     also once any client has subscribed, or has called a script that may
+ *                                               publish
  *
  * So GET and SET do not pay, nor do the lists of a server whose clients never block. INFO does not wait either, because
  * it must answer beside a shard that hangs. Only on the shard's own thread. */
@@ -20,10 +23,10 @@
 /* What a command has to do with an audience. The values leave room for enum prefetch_need. */
 enum audience_kind {
     AUDIENCE_ALWAYS = 1 << 8,
-    AUDIENCE_BLOCKED = 1 << 9,     /* may serve blocked clients */
+    AUDIENCE_BLOCKED = 1 << 9,     /* may serve a blocking command, or show what it has done */
     AUDIENCE_EVENTS = 1 << 10,     /* may cause keyspace events */
     AUDIENCE_SUBSCRIBED = 1 << 11, /* may publish */
-    AUDIENCE_ANNOUNCES = 1 << 12,  /* joins or leaves an audience */
+    AUDIENCE_LISTENS = 1 << 12,    /* may begin or cease to get the events of blocking commands */
     AUDIENCE_EXEC = 1 << 13,       /* has the kinds of the queued commands */
     AUDIENCE_KINDS = 0xff << 8,
 };

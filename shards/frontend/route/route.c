@@ -404,7 +404,8 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
                        const struct conn_request *parsed) {
     if (UNLIKELY(r->command->flags & CMD_BLOCKING) && !(r->flags & REQUEST_FROM_PRIMARY) &&
         route_wait_holds_later(r)) {
-        blocking_note_arrival(shard, conn);
+        if (r->command->keyspec_count != 0)
+            blocking_note_arrival(shard, conn);
         wake_index_add(shard, conn, r);
     }
     switch (r->command->scope) {

@@ -320,7 +320,7 @@ ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct c
     for (int i = 0; route->stretch.last_offset != 0 && i < window->count; i++)
         window->requests[i].is_simple = false;
     bool has_later = window->pipeline->is_short && window->pipeline->unparsed.len != 0;
-    return has_later ? route->later_kinds & AUDIENCE_KINDS & ~(unsigned)AUDIENCE_ANNOUNCES : 0;
+    return has_later ? route->later_kinds & AUDIENCE_KINDS : 0;
 }
 
 unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsigned needs) {

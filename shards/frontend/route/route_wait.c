@@ -14,12 +14,7 @@ bool route_wait_holds_later(const struct request *r) {
         return true;
     if (LIKELY(!(r->command->flags & CMD_BLOCKING)))
         return false;
-    if (r->command->keys[0].find != KEYFIND_STREAMS)
-        return true;
-    for (int i = 1; i < r->argc; i++)
-        if (bytes_is_word(r->argv[i], "block"))
-            return true;
-    return false;
+    return r->command->keyspec_count == 0 || command_keys_may_block(r->command, r->argc, r->argv);
 }
 
 bool route_wait_is_ordered(const struct conn *conn, const struct command *command) {

@@ -45,6 +45,7 @@ void intake_init(struct shard *shard) {
     struct intake *intake = shard->intake;
     intake->shard = shard;
     intake->pass = 1;
+    intake->due_ns = INT64_MAX;
     intake->watcher = (struct io_sleep_watcher){intake_on_sleep, intake_on_wake};
     link_init_head(&intake->held);
     link_init_head(&intake->debts);
@@ -53,6 +54,7 @@ void intake_init(struct shard *shard) {
 static void intake_set_limits(struct intake *intake) {
     for (enum intake_rank rank = 0; rank < INTAKE_RANKS; rank++)
         intake->limits[rank] = intake_debt_limit(intake->shard, rank);
+    atomic_store_explicit(&intake->due_ns, intake_debt_due_ns(intake->shard), memory_order_release);
 }
 
 void intake__begin_pass(struct shard *shard) {
@@ -61,6 +63,7 @@ void intake__begin_pass(struct shard *shard) {
         intake->passes_left = INTAKE_WATCHED_PASSES;
     intake_debt_find(shard);
     intake_set_limits(intake); /* that of an ended debt would hide the sleep */
+    intake->previous_pass = atomic_load_explicit(&intake->pass, memory_order_relaxed);
     intake_raise_pass(intake);
     io_watch_sleep(shard->io, &intake->watcher);
 }
@@ -73,8 +76,8 @@ void intake__end_pass(struct shard *shard) {
         return;
     intake_set_limits(intake);
     uint64_t pass = atomic_load_explicit(&intake->pass, memory_order_relaxed);
-    /* The input of a stream that has just begun to receive is left to the next pass. */
-    intake->received = io_has_new_receiver(shard->io) ? pass - 1 : pass;
+    /* The input of a stream that has just begun to receive is left to the next iteration. */
+    intake->received = io_has_new_receiver(shard->io) ? intake->previous_pass : pass;
     atomic_store_explicit(&intake->conn_count, (unsigned)shard->conn_count, memory_order_relaxed);
     for (int rank = 0; rank < INTAKE_RANKS; rank++) {
         uint64_t done = MIN_OF(intake->received, intake->limits[rank]);
@@ -83,7 +86,7 @@ void intake__end_pass(struct shard *shard) {
         if (done == pass)
             atomic_store_explicit(&intake->quiet[rank], pass, memory_order_release);
     }
-    if (--intake->passes_left == 0) {
+    if (!intake_has_debts(shard) && --intake->passes_left == 0) {
         intake_raise_pass(intake);
         atomic_store(&intake->is_watched, false);
     }

@@ -12,11 +12,12 @@
  *     kernel either (io_has_input), nobody needs to wait for it or to wake it.
  *
  * Publishing has a price, also in each sleep (io_watch_sleep). So a shard publishes only while it is *watched*:
- * for some thousand passes after a shard has asked. Otherwise it seems to be in the middle of a pass.
+ * for some thousand passes without debts after a shard has asked. Otherwise it seems to be in the middle of a pass.
  *
  * A connection whose announcement cannot take effect in the same pass has a *debt* (intake_debt.h), which keeps that
  * pass unfinished. An announcing connection may itself wait for the intake of others. To prevent a cycle, it waits in
- * a lower *rank*, in which the debts of such waiting connections do not count.
+ * a lower *rank*, in which the debts of such waiting connections do not count. Instead it waits until no debt is *due*
+ * before its own input arrived, so a shard also publishes when its first debt is due.
  *
  *   I1  A shard receives only within a pass. It raises `pass` before it asks the kernel, so an observer that finds no
  *       input in the kernel and then the same `pass` has missed none that io_has_input can show.
@@ -40,12 +41,14 @@ struct intake {
     _Atomic uint64_t pass;
     _Atomic uint64_t done[INTAKE_RANKS];
     _Atomic uint64_t quiet[INTAKE_RANKS]; /* equals `pass` while the shard is quiet */
+    _Atomic int64_t due_ns;               /* intake_debt_due_ns; stored before `done` and `quiet` */
     alignas(
         CACHE_LINE_BYTES) _Atomic uint64_t waiters[SHARD_SET_WORDS]; /* shards to wake at the next change */
 
     /* The shard's own thread. Any holder of the baton may add or remove a debt. */
     alignas(CACHE_LINE_BYTES) struct shard *shard;
     unsigned passes_left;          /* until the watch ends; 0: the shard does not publish */
+    uint64_t previous_pass;        /* the last of the previous iteration; a sleep begins a second pass */
     uint64_t received;             /* what `done` would be without debts */
     uint64_t limits[INTAKE_RANKS]; /* what the debts allowed `done` to be when a pass began or ended */
     bool has_deadlines;            /* some debt had one at the end of the last pass */
@@ -96,7 +99,12 @@ uint64_t intake_next_pass(const struct shard *observed);
 /* True if the shard has finished `pass`, or has nothing to take in. Otherwise it will get there. */
 bool intake_has_reached(struct shard *observed, enum intake_rank rank, uint64_t pass);
 
-/* Has the observer woken once, when the result of intake_has_reached may have changed. Ask again before sleeping. */
+/* When the shard's first debt is due, or INT64_MAX. It covers the passes for which intake_has_reached was true. */
+static inline int64_t intake_due_ns(const struct shard *observed) {
+    return atomic_load(&observed->intake->due_ns);
+}
+
+/* Has the observer woken once, when one of these two results may have changed. Ask again before sleeping. */
 void intake_request_wake(const struct shard *observer, struct shard *observed);
 
 /* True if the calling shard has itself nothing left to take in, apart from the input that it is dispatching. */

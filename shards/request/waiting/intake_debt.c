@@ -8,6 +8,11 @@
  * A debt covers the announcements that were known when it began. Later ones make up the next debt, which keeps the pass
  * in which the first of them was found. So a client that announces without pause cannot hold up a fence.
  *
+ * The debt of a waiting connection is due when its input arrived, which orders the announcements. But if each blocking
+ * pop waited for the one before it, the shards would run them one at a time. So those of clients that are still
+ * connected are due a moment later. A pop that finds data is a request like any other, for which its client waits, and
+ * the wait queues order those that block.
+ *
  * A slow command keeps a debt alive, as it would delay all clients of Redis. But the server must not wait long for a
  * client or a replica. A debt therefore ends when its connection has made no progress for a time that depends on what
  * it waits for (I3 of intake.h). Places in the input are values of conn.activity.net_in_bytes. */
@@ -15,14 +20,17 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/time_units.h"
 #include "core/command/command_names.h"
 #include "shards/request/waiting/cold_budget.h"
+#include "shards/request/waiting/conn_suspend.h"
 #include "shards/request/waiting/intake_wait.h"
 #include "shards/runtime/server.h"
 
 enum {
     DEBT_SERVER_PATIENCE_MS = 5000, /* the default of busy-reply-threshold */
     DEBT_PEER_PATIENCE_MS = 20,
+    DEBT_POP_GRACE_NS = NS_PER_MS, /* longer than an iteration of a busy shard */
 };
 
 struct intake_conn *intake_conn_get(struct conn *conn) {
@@ -39,8 +47,8 @@ static uint64_t debt_routed_bytes(const struct conn *conn) {
     return conn->activity.net_in_bytes - (conn->input.query.len - conn->input.query_start);
 }
 
-static bool debt_is_subscribing(const struct intake_conn *c) {
-    return c->conn->order.head < c->subscribed_position;
+static bool debt_awaits_reply(const struct intake_conn *c) {
+    return c->conn->order.head < c->awaited_position;
 }
 
 static bool debt_is_waiting_in(const struct intake_conn *c, enum intake_rank rank) {
@@ -49,24 +57,36 @@ static bool debt_is_waiting_in(const struct intake_conn *c, enum intake_rank ran
 
 /* True if the connection's next command would wait in Redis too. */
 static bool debt_is_excused(const struct conn *conn) {
-    return conn->blocked_client != NULL || conn->postponement != CONN_NOT_POSTPONED;
+    return conn->blocked_client != NULL || conn->postponement == CONN_POSTPONED;
 }
 
 /* ---- beginning ---- */
 
 static struct intake_debt debt_of(uint64_t pass, uint64_t until_bytes) {
-    return (struct intake_debt){.pass = pass, .until_bytes = until_bytes, .progress = UINT64_MAX};
+    return (struct intake_debt){
+        .pass = pass, .arrived_ns = INT64_MAX, .until_bytes = until_bytes, .progress = UINT64_MAX};
 }
 
-static void debt_begin(struct intake *intake, struct intake_conn *c, uint64_t until_bytes) {
-    c->debt = debt_of(intake->received + 1, until_bytes);
-    link_push_back(&intake->debts, &c->debt_link);
+/* Only a connection that waits needs this, because otherwise its debt counts in both ranks. */
+static void debt_update_arrival(const struct shard *shard, struct intake_conn *c) {
+    if (!link_is_linked(&c->wait_link))
+        return;
+    int64_t arrived_ns = io_stream_arrival_ns(shard->io, &c->conn->stream);
+    c->debt.arrived_ns = MIN_OF(arrived_ns, c->debt.arrived_ns);
 }
 
-/* True for a command that may block, and for SUBSCRIBE, UNSUBSCRIBE and their variants. */
-static bool debt_is_announcement(const struct command *command) {
-    return (command->flags & CMD_BLOCKING) ||
-           (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
+static void debt_begin(struct shard *shard, struct intake_conn *c, uint64_t until_bytes) {
+    c->debt = debt_of(shard->intake->received + 1, until_bytes);
+    debt_update_arrival(shard, c);
+    link_push_back(&shard->intake->debts, &c->debt_link);
+}
+
+static bool debt_is_subscription(const struct command *command) {
+    return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
+}
+
+bool intake_debt_is_announcement(const struct command *command, int argc, const struct bytes *argv) {
+    return command != NULL && (debt_is_subscription(command) || command_keys_may_block(command, argc, argv));
 }
 
 /* Advances searched_bytes and announced_bytes over the input that Redis would have run by now. */
@@ -86,26 +106,29 @@ static void debt_search_input(const struct shard *shard, struct intake_conn *c) 
         c->searched_bytes += used;
         const struct command *command =
             parser.argc != 0 ? command_names_find(shard->engine.names, parser.argc, parser.argv) : NULL;
-        if (command != NULL && debt_is_announcement(command))
-            c->announced_bytes = c->searched_bytes;
+        if (!intake_debt_is_announcement(command, parser.argc, parser.argv))
+            continue;
+        c->announced_bytes = c->searched_bytes;
+        if (debt_is_subscription(command))
+            c->subscribed_bytes = c->searched_bytes;
     }
     resp_parser_deinit(&parser);
 }
 
 static bool debt_has_announcement(const struct intake_conn *c) {
-    return debt_is_subscribing(c) || (c->announced_bytes > debt_routed_bytes(c->conn) &&
-                                      c->conn->is_blocked && !debt_is_excused(c->conn));
+    return debt_awaits_reply(c) || (c->announced_bytes > debt_routed_bytes(c->conn) && c->conn->is_blocked &&
+                                    !debt_is_excused(c->conn));
 }
 
 static void debt_examine(struct shard *shard, struct intake_conn *c) {
-    if (debt_is_subscribing(c))
+    if (debt_awaits_reply(c))
         c->announced_bytes = MAX_OF(c->announced_bytes, debt_routed_bytes(c->conn));
     if (c->conn->is_blocked && !debt_is_excused(c->conn))
         debt_search_input(shard, c);
     if (!debt_has_announcement(c))
         return;
     if (!link_is_linked(&c->debt_link))
-        debt_begin(shard->intake, c, c->announced_bytes);
+        debt_begin(shard, c, c->announced_bytes);
     else if (c->debt.next_pass == 0 && c->announced_bytes > c->debt.until_bytes)
         c->debt.next_pass = shard->intake->received + 1;
 }
@@ -130,7 +153,7 @@ static bool debt_is_paid(struct intake_conn *c) {
             debt_routed_bytes(conn) < c->debt.until_bytes)
             return false;
         c->debt.is_routed = true;
-        c->debt.until_position = c->subscribed_position;
+        c->debt.until_position = c->awaited_position;
     }
     return conn->order.head >= c->debt.until_position;
 }
@@ -138,7 +161,8 @@ static bool debt_is_paid(struct intake_conn *c) {
 /* True if the connection may be waiting for its client, for a replica or for an operator. */
 static bool debt_awaits_peer(const struct shard *shard, const struct conn *conn) {
     if (link_is_linked(&conn->paused_link))
-        return !conn->is_waiting_for_turn;
+        return !conn->is_waiting_for_turn && shard_conn_of(conn)->solo == NULL &&
+               !conn_suspend_has_any(shard, SUSPEND_SOLO);
     return reply_order_is_idle(&conn->order) || cold_budget_is_late(conn) ||
            (reply_order_is_filled(&conn->order, conn->order.head) && shard->intake->awaits_replicas);
 }
@@ -146,7 +170,7 @@ static bool debt_awaits_peer(const struct shard *shard, const struct conn *conn)
 static bool debt_has_expired(struct shard *shard, struct intake_conn *c) {
     const struct conn *conn = c->conn;
     uint64_t progress = debt_routed_bytes(conn) + conn->order.head;
-    bool is_sure_to_go_on = debt_is_subscribing(c) || link_is_linked(&c->wait_link);
+    bool is_sure_to_go_on = (debt_awaits_reply(c) && !conn->is_abandoned) || link_is_linked(&c->wait_link);
     if (is_sure_to_go_on || progress != c->debt.progress) {
         c->debt.progress = is_sure_to_go_on ? UINT64_MAX : progress;
         c->debt.progress_ms = shard->host.now_ms;
@@ -164,6 +188,7 @@ static bool debt_review(struct shard *shard, struct intake_conn *c) {
         uint64_t pass = c->debt.next_pass != 0 ? c->debt.next_pass : shard->intake->received + 1;
         c->debt = debt_of(pass, c->announced_bytes);
     }
+    debt_update_arrival(shard, c);
     if (debt_is_waiting_in(c, INTAKE_OTHER)) /* it would wait for its own debt */
         intake_wait_join(shard, c, INTAKE_ANNOUNCER);
     if (!debt_has_expired(shard, c))
@@ -182,9 +207,20 @@ void intake_debt_review(struct shard *shard) {
 uint64_t intake_debt_limit(const struct shard *shard, enum intake_rank rank) {
     uint64_t limit = UINT64_MAX;
     LINK_FOR_EACH (const struct intake_conn, c, &shard->intake->debts, debt_link)
-        if (rank == INTAKE_OTHER || debt_is_subscribing(c) || !debt_is_waiting_in(c, INTAKE_ANNOUNCER))
+        if (rank == INTAKE_OTHER || debt_awaits_reply(c) || !debt_is_waiting_in(c, INTAKE_ANNOUNCER))
             limit = MIN_OF(limit, c->debt.pass - 1);
     return limit;
+}
+
+int64_t intake_debt_due_ns(const struct shard *shard) {
+    int64_t due_ns = INT64_MAX;
+    LINK_FOR_EACH (const struct intake_conn, c, &shard->intake->debts, debt_link) {
+        bool is_pop = !c->conn->is_abandoned && !debt_awaits_reply(c) &&
+                      c->subscribed_bytes <= debt_routed_bytes(c->conn);
+        if (c->debt.arrived_ns != INT64_MAX)
+            due_ns = MIN_OF(due_ns, c->debt.arrived_ns + (is_pop ? DEBT_POP_GRACE_NS : 0));
+    }
+    return due_ns;
 }
 
 /* ---- events of a connection ---- */
@@ -198,17 +234,22 @@ void intake_debt_note_held(struct conn *conn) {
         link_push_back(&shard->intake->held, &c->held_link);
 }
 
-void intake_debt_note_subscribing(struct conn *conn) {
+void intake_debt_await_replies(struct conn *conn) {
     intake_debt_note_held(conn);
     if (shard_conn_of(conn)->intake != NULL)
-        shard_conn_of(conn)->intake->subscribed_position = conn->order.next;
+        shard_conn_of(conn)->intake->awaited_position = conn->order.next;
+}
+
+bool intake_debt_prevents_move(const struct conn *conn) {
+    const struct intake_conn *c = shard_conn_of(conn)->intake;
+    return c != NULL && debt_is_waiting_in(c, INTAKE_ANNOUNCER);
 }
 
 void intake_debt_note_moving(struct shard *shard, struct conn *conn) {
     struct intake_conn *c = intake_conn_get(conn);
     link_remove(&c->wait_link);
     if (!link_is_linked(&c->debt_link))
-        debt_begin(shard->intake, c, debt_routed_bytes(conn) + 1);
+        debt_begin(shard, c, debt_routed_bytes(conn) + 1);
     intake_debt_note_held(conn);
 }
 

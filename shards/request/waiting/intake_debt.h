@@ -9,6 +9,7 @@
 struct intake_debt {
     uint64_t pass;           /* the first pass that the debt keeps unfinished */
     uint64_t next_pass;      /* that of the announcements that were found later; 0: there are none */
+    int64_t arrived_ns;      /* of the input; INT64_MAX until the connection waits for the intake */
     uint64_t until_bytes;    /* the input up to here must be routed */
     bool is_routed;          /* it has been, or need not be any more */
     uint64_t until_position; /* with is_routed: the replies before this position must arrive */
@@ -22,11 +23,12 @@ struct intake_conn {
     struct conn *conn;
 
     /* intake_debt.c */
-    struct link held_link;        /* in intake.held */
-    uint64_t searched_bytes;      /* the input that has been searched for announcements */
-    uint64_t announced_bytes;     /* the end of the last one */
-    uint64_t subscribed_position; /* the reply position after that of the last subscription */
-    struct link debt_link;        /* in intake.debts, while the connection has a debt */
+    struct link held_link;     /* in intake.held */
+    uint64_t searched_bytes;   /* the input that has been searched for announcements */
+    uint64_t announced_bytes;  /* the end of the last one */
+    uint64_t subscribed_bytes; /* the end of the last one that changes a subscription */
+    uint64_t awaited_position; /* see intake_debt_await_replies */
+    struct link debt_link;     /* in intake.debts, while the connection has a debt */
     struct intake_debt debt;
 
     /* intake_wait.c */
@@ -39,13 +41,20 @@ struct intake_conn {
 /* The connection's state, which is allocated if necessary. */
 struct intake_conn *intake_conn_get(struct conn *conn);
 
+/* True for a command that may block on keys, or that changes a subscription. `command` may be NULL. */
+bool intake_debt_is_announcement(const struct command *command, int argc, const struct bytes *argv);
+
 /* ---- events of a connection ---- */
 
 /* conn_host.on_held: the connection has input that it cannot route now. */
 void intake_debt_note_held(struct conn *conn);
 
-/* A command that subscribes has been routed. It takes effect when it replies. */
-void intake_debt_note_subscribing(struct conn *conn);
+/* The commands that have been routed are taken in only when they reply. Call it after a subscription, and when a client
+ * that may be in a blocking command has left: the events and invalidations of its pop precede the reply. */
+void intake_debt_await_replies(struct conn *conn);
+
+/* True while other shards know of the connection's announcement only by when it is due, which a move would hide. */
+bool intake_debt_prevents_move(const struct conn *conn);
 
 /* The connection is held for a move to another shard, or has arrived. Its input stays unread meanwhile, so it gets a
  * debt. Its wait, if any, is cancelled. For the baton holder. */
@@ -65,3 +74,6 @@ void intake_debt_review(struct shard *shard);
 
 /* The last pass that the debts allow to be finished in this rank, or UINT64_MAX. */
 uint64_t intake_debt_limit(const struct shard *shard, enum intake_rank rank);
+
+/* When the first debt is due, or INT64_MAX. No debt is due before it has arrived. */
+int64_t intake_debt_due_ns(const struct shard *shard);

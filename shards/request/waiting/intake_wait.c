@@ -14,6 +14,7 @@
 enum { INTAKE_LOOKS_MAX = 3 }; /* bounds the wait while clients connect all the time */
 
 void intake_wait_init(struct intake_wait *wait) {
+    link_init_head(&wait->line);
     for (int rank = 0; rank < INTAKE_RANKS; rank++) {
         link_init_head(&wait->fences[rank].waiting);
         link_init_head(&wait->fences[rank].next);
@@ -72,6 +73,34 @@ static struct shard *intake_wait_find_behind(struct shard *shard, enum intake_ra
     return NULL;
 }
 
+/* Sets due_ns, and returns the shard that has that debt. */
+static struct shard *intake_wait_find_due(struct shard *shard) {
+    struct intake_wait *wait = shard->intake_wait;
+    struct shard *first = shard;
+    wait->due_ns = INT64_MAX;
+    for (unsigned i = 0; i < shard->server->shard_count && !intake_wait_is_waived(shard->server); i++) {
+        struct shard *observed = shard->server->shards[i];
+        int64_t due_ns = observed == shard ? intake_debt_due_ns(shard) : intake_due_ns(observed);
+        if (due_ns < wait->due_ns) {
+            wait->due_ns = due_ns;
+            first = observed;
+        }
+    }
+    return first;
+}
+
+/* True if an announcing connection whose fence has ended need not get in line. */
+static bool intake_wait_is_first(struct shard *shard, struct conn *conn) {
+    struct intake_wait *wait = shard->intake_wait;
+    if (wait->due_iteration != shard->iteration) {
+        intake_wait_find_due(shard);
+        if (sequencer_has_work(&shard->sequencer) && !intake_wait_is_waived(shard->server)) /* I2 */
+            return false;
+        wait->due_iteration = shard->iteration;
+    }
+    return io_stream_arrival_ns(shard->io, &conn->stream) <= wait->due_ns;
+}
+
 bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_rank rank) {
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
     intake_debt_find(shard);
@@ -88,6 +117,8 @@ bool intake_wait_try_clear(struct shard *shard, struct conn *conn, enum intake_r
             return false;
         fence->cleared_iteration = shard->iteration;
     }
+    if (rank == INTAKE_ANNOUNCER && !intake_wait_is_first(shard, conn))
+        return false;
     intake_conn_get(conn)->cleared_bytes = conn->activity.net_in_bytes;
     return true;
 }
@@ -109,17 +140,23 @@ void intake_wait_suspend(struct shard *shard, struct conn *conn, enum intake_ran
     conn->is_waiting_for_turn = true; /* the wait is as short, so the socket is not paused either */
 }
 
-/* Resumes the fence's connections and returns true, if it has ended. */
+static void intake_wait_resume(struct intake_conn *c) {
+    link_remove(&c->wait_link);
+    c->cleared_bytes = c->waiting_bytes;
+    link_remove(&c->conn->paused_link);
+    conn_resume_soon(c->conn);
+}
+
+/* Lets the fence's connections go on and returns true, if it has ended. */
 static bool intake_wait_try_end(struct shard *shard, enum intake_rank rank) {
     struct intake_fence *fence = &shard->intake_wait->fences[rank];
     if (intake_wait_find_behind(shard, rank) != NULL)
         return false;
     fence->cleared_iteration = fence->begun_iteration;
-    LINK_POP_EACH (struct intake_conn, c, &fence->waiting, wait_link) {
-        c->cleared_bytes = c->waiting_bytes;
-        link_remove(&c->conn->paused_link);
-        conn_resume_soon(c->conn);
-    }
+    if (rank == INTAKE_ANNOUNCER)
+        link_move_all(&shard->intake_wait->line, &fence->waiting);
+    LINK_FOR_EACH_SAFE (struct intake_conn, c, &fence->waiting, wait_link)
+        intake_wait_resume(c);
     return true;
 }
 
@@ -138,11 +175,29 @@ static bool intake_wait_advance(struct shard *shard, enum intake_rank rank) {
     return !intake_wait_try_end(shard, rank);
 }
 
+/* Uses the result of intake_wait_find_due. A connection without a debt has no place in the line. */
+static bool intake_wait_may_leave(const struct intake_wait *wait, const struct intake_conn *c) {
+    return !link_is_linked(&c->debt_link) || c->debt.arrived_ns <= wait->due_ns;
+}
+
+/* Returns true if a connection is still in line afterwards. */
+static bool intake_wait_advance_line(struct shard *shard) {
+    struct intake_wait *wait = shard->intake_wait;
+    if (link_is_empty(&wait->line))
+        return false;
+    intake_debt_find(shard);
+    intake_wait_find_due(shard);
+    LINK_FOR_EACH_SAFE (struct intake_conn, c, &wait->line, wait_link)
+        if (intake_wait_may_leave(wait, c))
+            intake_wait_resume(c);
+    return !link_is_empty(&wait->line);
+}
+
 void intake_wait_run(struct shard *shard) {
     bool is_running = false;
     for (enum intake_rank rank = 0; rank < INTAKE_RANKS; rank++)
         is_running |= intake_wait_advance(shard, rank);
-    shard->intake_wait->is_running = is_running;
+    shard->intake_wait->is_running = intake_wait_advance_line(shard) || is_running;
 }
 
 static bool intake_wait_prepare_fence(struct shard *shard, enum intake_rank rank) {
@@ -157,7 +212,22 @@ static bool intake_wait_prepare_fence(struct shard *shard, enum intake_rank rank
     return behind != NULL;
 }
 
+static bool intake_wait_prepare_line(struct shard *shard) {
+    const struct intake_wait *wait = shard->intake_wait;
+    if (link_is_empty(&wait->line))
+        return true;
+    struct shard *asked = shard, *first;
+    while ((first = intake_wait_find_due(shard)) != shard && first != asked) {
+        intake_request_wake(shard, first);
+        asked = first;
+    }
+    LINK_FOR_EACH (const struct intake_conn, c, &wait->line, wait_link)
+        if (intake_wait_may_leave(wait, c))
+            return false;
+    return true;
+}
+
 bool intake_wait_prepare_sleep(struct shard *shard) {
-    return intake_wait_prepare_fence(shard, INTAKE_ANNOUNCER) &&
+    return intake_wait_prepare_line(shard) && intake_wait_prepare_fence(shard, INTAKE_ANNOUNCER) &&
            intake_wait_prepare_fence(shard, INTAKE_OTHER);
 }

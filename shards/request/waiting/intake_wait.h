@@ -8,6 +8,9 @@
  * rank: the shards that it waits for, and the connections that wait with it. Input of later iterations waits for the
  * next fence.
  *
+ * After its fence, an announcing connection stays *in line* until no debt is due before the arrival of its own. It
+ * waits only for older ones, so there is no cycle, and later clients cannot keep it waiting.
+ *
  *   I1  A fence begins after the input that it clears has been received.
  *   I2  Cleared input runs only after the messages that were sent before the fence ended, as in event_loop.c.
  *
@@ -31,8 +34,11 @@ struct intake_fence {
 
 /* One per shard. The fields are private. */
 struct intake_wait {
-    bool is_running; /* some fence may be running */
+    bool is_running; /* some connection may be waiting */
     struct intake_fence fences[INTAKE_RANKS];
+    struct link line;       /* struct intake_conn */
+    int64_t due_ns;         /* when the first debt of all shards is due */
+    uint64_t due_iteration; /* in which due_ns holds for cleared input */
 };
 
 void intake_wait_init(struct intake_wait *wait);

@@ -135,6 +135,8 @@ static void server_conn_reset(struct conn *conn) {
 /* The connection may stay open to send its last replies, but no longer counts as a subscriber. */
 static void server_conn_abandoned(struct conn *conn) {
     blocking_conn_closing(conn);
+    if (shard_conn_of(conn)->blocking != NULL)
+        intake_debt_await_replies(conn);
     if (conn_is_finished(conn))
         server_conn_stop_pushes(conn);
 }

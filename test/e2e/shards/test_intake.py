@@ -15,6 +15,7 @@ from support.wait import let_time_pass, wait_for_blocked, wait_until
 SHARDS = 3
 LATE, PROMPT = 1, 2  # the shards of the first client and of the second
 KEY, OTHER = keys_of(PROMPT, SHARDS, 2)
+SO_TIMESTAMPNS = 35
 
 
 @pytest.fixture(params=BACKENDS)
@@ -43,6 +44,31 @@ class Race:
 
     def sends(self, *commands):
         return lambda: send(self.first, commands)
+
+    def abandons(self, command):
+        return lambda: (send(self.first, [command]), self.first.close())
+
+    def stamp_arrivals(self):
+        """A client's arrivals are stamped once it has used a blocking command. The kernel begins a little later."""
+        for client in self.first, self.second:
+            client("BLPOP", "nothing", 0.001)
+        with (socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()) as sender,
+              listener.accept()[0] as receiver):
+            receiver.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+            wait_until(lambda: sender.send(b"x") and receiver.recvmsg(1, 64)[1])
+
+    def run_both_waiting(self, first, *second):
+        """Like `run`, but the first client is read after the second, and then both wait for shard 0."""
+        third = client_on(self.server, 0)
+        self.stamp_arrivals()
+        with stall.stalled(self.server, 0):
+            third.send("PING")
+            with stall.stalled(self.server, LATE):
+                first()
+                send(self.second, second)
+                stall.settle(self.observer)
+            stall.wait_until_idle(self.server)
+        return [self.second.reply() for _ in second]
 
 
 @pytest.fixture
@@ -159,14 +185,51 @@ def test_a_later_pop_does_not_take_the_job_that_a_worker_has_come_for(race):
     assert race.first.reply() == [KEY.encode(), b"job"]
 
 
+AFTER_A_MOVE = {
+    f"LRANGE {OTHER} 0 -1": [b"job"],
+    "KEYS *": [OTHER.encode()],
+    f"EXISTS {KEY}": 0,
+    f"DEL {OTHER}": 1,
+    f"EVAL_RO \"return redis.call('LLEN', KEYS[1])\" 1 {KEY}": 0,
+    f"BLPOP {KEY} {OTHER} 0": [OTHER.encode(), b"job"],
+}
+
+
+@pytest.mark.parametrize("command", AFTER_A_MOVE)
+def test_a_command_sees_what_a_worker_has_done_before_it_left(race, command):
+    race.observer("LPUSH", KEY, "job")
+    assert race.run_both_waiting(race.abandons(f"BLMOVE {KEY} {OTHER} LEFT LEFT 0"), command) == [AFTER_A_MOVE[command]]
+
+
+def test_a_subscription_gets_no_event_of_a_worker_that_has_left(race):
+    race.observer.pipeline(f"LPUSH {KEY} job", "CONFIG SET notify-keyspace-events Kl")
+    race.run_both_waiting(race.abandons(f"BLPOP {KEY} 0"), f"SUBSCRIBE __keyspace@0__:{KEY}")
+    assert race.observer("LLEN", KEY) == 0
+    assert race.second("PING") == [b"pong", b""]
+
+
+def test_a_pipeline_that_subscribes_does_not_overtake_another(race):
+    assert race.run_both_waiting(race.sends("PUBLISH a x", "SUBSCRIBE news"), "PUBLISH news hello", "SUBSCRIBE b")[0] == 1
+
+
+def test_a_job_does_not_go_to_a_worker_that_has_come_and_gone(race):
+    race.stamp_arrivals()
+    race.run(race.abandons(f"BRPOP {KEY} 0"), f"LPUSH {KEY} job")
+    assert race.observer("LRANGE", KEY, 0, -1) == [b"job"]
+
+
+@pytest.mark.parametrize("is_stamped", [True, False], ids=["stamped", "estimated"])
 @pytest.mark.parametrize("order", [1, -1], ids=["late first", "late second"])
-def test_workers_are_served_in_the_order_of_their_arrival(race, order):
+def test_workers_are_served_in_the_order_of_their_arrival(race, order, is_stamped):
     workers = [race.first, race.second][::order]
+    if is_stamped:
+        race.stamp_arrivals()
     with stall.stalled(race.server, LATE):
         for worker in workers:
             worker.send("BLPOP", KEY, 0)
             stall.settle(race.observer)
-            let_time_pass(0.03, "the kernel's clock of arrivals is coarse")
+            if not is_stamped:
+                let_time_pass(0.03, "the kernel's clock of arrivals is coarse")
     race.observer("RPUSH", KEY, "first", "second")
     assert [worker.reply()[1] for worker in workers] == [b"first", b"second"]
 

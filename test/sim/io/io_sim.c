@@ -248,13 +248,17 @@ static void poll_receive(struct sim_io *s, struct io_stream *stream) {
     if (!wants_bytes(stream) || space == 0)
         return;
     to = io_reaped__follow_plan(stream, to, &space);
+    int64_t arrived_ns = io_sim_net__readable_at(end_of(s, stream));
     ssize_t n = io_sim_net__read(s->sim, end_of(s, stream), to, MIN_OF(space, READ_BYTES));
-    if (n > 0)
+    if (n > 0) {
+        stream->arrived_ns = arrived_ns;
+        s->base.has_new_receiver |= io_sim_net__readable_at(end_of(s, stream)) <= s->sim->now_ns;
         io_reaped__data(&s->reaped, stream, (size_t)n);
-    else if (n == 0)
+    } else if (n == 0) {
         io_reaped__end(&s->reaped, stream, ERR_CLOSED, false);
-    else if (n == IO_SIM_RESET)
+    } else if (n == IO_SIM_RESET) {
         sim_fail_stream(s, stream);
+    }
 }
 
 /* Randomly rotates the list, so that callers cannot depend on the order of streams. */
