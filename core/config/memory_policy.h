@@ -42,6 +42,8 @@ enum {
 enum {
     MEMORY_COLD_DIVISOR = MEMORY_MARGIN_DIVISOR, /* cold values between their read and the reply */
     MEMORY_COLD_BYTES_MIN = 4 << 20,
+    MEMORY_SUSPENDED_DIVISOR = MEMORY_MARGIN_DIVISOR, /* what scripts keep while they wait for keys */
+    MEMORY_SUSPENDED_BYTES_MIN = 4 << 20,
     MEMORY_SHARDS_DIVISOR = 32,      /* the fixed memory of the default number of shards */
     MEMORY_PROCESS_BYTES = 16 << 20, /* the program and its libraries */
     MEMORY_OVERHEAD_DIVISOR = 10,    /* fragmentation and buffers, of which the following are parts */
@@ -76,11 +78,13 @@ static_assert(MEMORY_PPM(FRAGMENTED_URGENT) + MEMORY_PPM(RECEIVE) + MEMORY_PPM(B
               MEMORY_PPM(OVERHEAD));
 
 /* An allowance is at most its fraction plus its minimum, so these two sums cover every size of the limit. */
-static_assert(MEMORY_PPM(SLACK) + MEMORY_PPM(CEILING) + MEMORY_PPM(COLD) + MEMORY_PPM(SHARDS) +
-                      MEMORY_PPM(OVERHEAD) <=
+static_assert(MEMORY_PPM(SLACK) + MEMORY_PPM(CEILING) + MEMORY_PPM(COLD) + MEMORY_PPM(SUSPENDED) +
+                      MEMORY_PPM(SHARDS) + MEMORY_PPM(OVERHEAD) <=
                   MEMORY_PPM(SPARE),
               "the allowances must fit into the recommended container");
-static_assert(MEMORY_CEILING_BYTES_MIN + MEMORY_COLD_BYTES_MIN + MEMORY_PROCESS_BYTES <= MEMORY_SPARE_BYTES,
+static_assert(MEMORY_CEILING_BYTES_MIN + MEMORY_COLD_BYTES_MIN + MEMORY_SUSPENDED_BYTES_MIN +
+                      MEMORY_PROCESS_BYTES <=
+                  MEMORY_SPARE_BYTES,
               "the allowances must fit into the recommended container");
 
 /* The bytes of the overrun and of the ceiling, above a limit that is not 0. */

@@ -38,7 +38,7 @@ struct script_thread {
         cjson_own; /* while the run is suspended: the settings of cjson, if it has changed them; else empty */
     /* The fields of the VM while the run is suspended. At other times `buffers` has spare ones. */
     struct script_run *run;
-    size_t max_bytes;
+    size_t max_bytes, run_bytes;
     struct script_buffers buffers;
 };
 
@@ -54,7 +54,8 @@ struct script_vm {
     struct script_library *loading;
     const void *no_fields; /* the address that all empty hash parts share (lua_readonly_hash_part) */
     size_t used_bytes;     /* size of the Lua heap */
-    size_t trimmed_bytes;  /* the lowest used_bytes that script_vm_trim has seen since it last collected */
+    size_t run_bytes;      /* all that the current run has allocated, even if it has been freed since */
+    size_t trimmed_bytes;  /* the lowest used_bytes between two runs since the last full collection */
     size_t max_bytes;      /* includes what the current run may use beyond limit_bytes */
     size_t limit_bytes;    /* max_bytes between two runs; valid during a run */
     bool is_limited;       /* true while a script is compiled or runs: only then may an allocation fail */

@@ -44,8 +44,10 @@ static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes)
         now = NULL;
     else
         now = block ? mem_try_realloc(block, bytes) : mem_try_alloc_uncounted(bytes);
-    if (now)
-        vm->used_bytes += bytes - old_bytes;
+    if (now == NULL)
+        return NULL;
+    vm->used_bytes += bytes - old_bytes;
+    vm->run_bytes += bytes;
     return now;
 }
 
@@ -199,6 +201,10 @@ size_t script_vm_used_bytes(const struct script_vm *vm) {
     return vm->used_bytes;
 }
 
+size_t script_vm_run_bytes(const struct script_vm *vm) {
+    return MIN_OF(vm->run_bytes, vm->used_bytes);
+}
+
 void script_lua_put_hint(lua_State *L, struct buf *error) {
     if (lua_type(L, -1) == LUA_TSTRING && strcmp(lua_tostring(L, -1), "not enough memory") == 0)
         BUF_PUT_LIT(error, "; use less, or raise script-memory-limit");
@@ -342,8 +348,7 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
     struct script_thread *thread = vm->thread;
     must(thread != NULL);
     void *ctx;
-    if (vm->used_bytes > vm->limit_bytes / 4 || lib_get_allocator_real(vm->L, &ctx) != vm_allocate ||
-        lua_gc(vm->L, LUA_GCISRUNNING) != 1 ||
+    if (lib_get_allocator_real(vm->L, &ctx) != vm_allocate || lua_gc(vm->L, LUA_GCISRUNNING) != 1 ||
         (vm->run->image != NULL && !script_variables_are_untouched(vm->run->image)))
         return NULL;
     script_lua_leave(vm);
@@ -356,6 +361,7 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
     vm_take_settings(vm, &thread->cjson_own);
     thread->run = vm->run;
     thread->max_bytes = vm->max_bytes;
+    thread->run_bytes = vm->run_bytes;
     vm_swap_buffers(vm, thread);
     vm->max_bytes = vm->limit_bytes;
     vm->run = NULL;
@@ -380,11 +386,19 @@ void script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
     vm->run = thread->run;
     vm->limit_bytes = vm->max_bytes;
     vm->max_bytes = thread->max_bytes;
+    vm->run_bytes = thread->run_bytes;
     vm_swap_buffers(vm, thread);
     script_lua_enter(vm);
 }
 
 /* ---- running ---- */
+
+/* A full collection takes time proportional to the heap, so it runs only once the heap has doubled. */
+static void vm_limit_garbage(struct script_vm *vm) {
+    vm->trimmed_bytes = MIN_OF(vm->used_bytes, vm->trimmed_bytes);
+    if (vm->used_bytes > 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
+        script_vm_collect(vm);
+}
 
 /* Makes the VM idle after a run on `L`. This may free the VM. */
 static void vm_end_run(struct script_vm *vm, lua_State *L) {
@@ -393,6 +407,9 @@ static void vm_end_run(struct script_vm *vm, lua_State *L) {
         lua_sethook(L, vm_hook, LUA_MASKCOUNT, VM_HOOK_INTERVAL);
     vm->max_bytes = vm->limit_bytes;
     vm->run = NULL;
+    if (UNLIKELY(vm->run_bytes >
+                 VM_GARBAGE_KEEP_BYTES)) /* or each shard would keep that of several large runs */
+        vm_limit_garbage(vm);
     if (LIKELY(vm->thread == NULL))
         return;
     link_push_front(&vm->idle_threads, &vm->thread->link);
@@ -415,6 +432,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     run->image = NULL;
     run->new_settings = (struct buf){0};
     vm->run = run;
+    vm->run_bytes = 0;
     vm_apply_settings(vm, run);
 
     size_t held_bytes = vm->used_bytes;
@@ -474,14 +492,11 @@ bool script_vm_set_limit(struct script_vm *vm, size_t memory_max_bytes) {
     return vm->used_bytes <= memory_max_bytes / 4;
 }
 
-/* A full collection takes time proportional to the heap, so it runs only once the heap has doubled. */
 void script_vm_trim(struct script_vm *vm) {
     if (!vm)
         return;
     must(!vm->run);
     vm_free_idle_threads(vm);
     buf_clear(&vm->buffers.reply, VM_REPLY_KEEP_BYTES);
-    vm->trimmed_bytes = MIN_OF(vm->used_bytes, vm->trimmed_bytes);
-    if (vm->used_bytes > 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
-        script_vm_collect(vm);
+    vm_limit_garbage(vm);
 }

@@ -146,7 +146,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
                    const struct bytes *keys, int arg_count, const struct bytes *args);
 
 /* From inside host.call: makes the VM free for other runs, and gives what script_vm_resume needs. Returns NULL if that
- * is not possible, because the run has written to the variables, the VM holds much memory, or Lua is in the middle of a
+ * is not possible, because the run has written to the variables, or Lua is in the middle of a
  * collection or a pinned call (lua_stack.h). */
 struct script_thread *script_vm_suspend(struct script_vm *vm);
 
@@ -162,3 +162,6 @@ void script_vm_collect(struct script_vm *vm);
 
 /* Size of the Lua heap in bytes. */
 size_t script_vm_used_bytes(const struct script_vm *vm);
+
+/* An upper bound on the part of that heap that the current run has allocated and still uses. */
+size_t script_vm_run_bytes(const struct script_vm *vm);

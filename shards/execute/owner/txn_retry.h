@@ -47,6 +47,7 @@ struct retry_needs {
     bool is_blameless;            /* the failure does not count towards TXN_RETRY_COUNT_MAX */
     bool is_killed;               /* reply with the error of SCRIPT KILL instead */
     bool reserves;                /* a borrower must wait for memory before it begins (keys_reserve) */
+    size_t kept_bytes;            /* the most that a borrower has kept while it waited (borrow_budget.h) */
     struct buf keys;              /* the keys that the attempt has asked for; see txn_retry_put_key */
     struct shard_set subscribers; /* the shards that it has published to */
     struct shard_random random;   /* the random number generators that it has used, as it found them */

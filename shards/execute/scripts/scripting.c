@@ -569,6 +569,11 @@ bool scripting_suspend(struct shard *shard, struct fiber *fiber) {
     return may_go_on;
 }
 
+size_t scripting_run_bytes(const struct shard *shard) {
+    const struct scripting_call *call = shard->scripting->run.call;
+    return call != NULL ? script_vm_run_bytes(call->vm) : 0;
+}
+
 /* ---- routing ---- */
 
 /* The script that the arguments name, if it is known. */

@@ -76,8 +76,9 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out,
 /* Runs a script or function after the same checks as Redis. Either writes exactly one reply or sets x->needs_retry. */
 void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call);
 
-/* txn_borrow_options.suspend */
+/* txn_borrow_options.suspend and script_bytes */
 bool scripting_suspend(struct shard *shard, struct fiber *fiber);
+size_t scripting_run_bytes(const struct shard *shard);
 
 /* What routing needs to know about a command. All zero if it is not a script, or unless txn_retry_is_possible. */
 struct scripting_plan {

@@ -27,6 +27,7 @@ struct borrow_hint {
     uint64_t id;
     /* Bit i: some call has used declared key i. The last bit stands for all later keys too. */
     uint64_t used_keys;
+    size_t kept_bytes; /* the most that the last call has kept while it waited (borrow_budget.h) */
     struct name_templates templates;         /* of its undeclared keys */
     unsigned learned_calls, predicted_calls; /* may wrap around */
     unsigned credit;                         /* calls borrow while it is not 0 */

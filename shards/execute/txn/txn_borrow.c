@@ -14,10 +14,9 @@
  *       transaction that has all its shard locks never waits for the baton of a shard that runs a borrower.
  *
  * Subscribers are not borrowed. They are counted without a lock, and again when the borrower takes its place; if the
- * number has changed, it is retried. A script cannot be suspended while it is busy, inside a finalizer or an
- * operator's metamethod, or while its VM holds a quarter of script-memory-limit. It is then retried with the keys
- * that it has named so far. Any shard lock recalls all loans of its shard, so frequent calls of SCAN or DBSIZE
- * repeat some scripts.
+ * number has changed, it is retried. A script cannot be suspended while it is busy, or inside a finalizer or an
+ * operator's metamethod. It is then retried with the keys that it has named so far. Any shard lock recalls all loans of
+ * its shard, so frequent calls of SCAN or DBSIZE repeat some scripts.
  *
  * A loan takes three trips to the key's owner: for the key, for the borrower's place, and to return the key. A
  * borrower's other keys stay locked meanwhile, which limits the rate of one job queue. If a borrower took its place
@@ -38,6 +37,7 @@
 #include "shards/execute/owner/nested_memory.h"
 #include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/owner/watch.h"
+#include "shards/execute/txn/borrow_budget.h"
 #include "shards/execute/txn/lend_key.h"
 #include "shards/execute/txn/loan.h"
 #include "shards/execute/txn/told_times.h"
@@ -79,7 +79,7 @@ struct borrow_context {
 };
 
 struct txn_borrow {
-    struct link link; /* in `starting` or `ready` */
+    struct link link; /* in `charging`, `starting` or `ready` */
     struct shard *shard;
     struct txn_lend_placed placed; /* has the request, its reply and its loans */
     struct txn_borrow_options options;
@@ -87,6 +87,7 @@ struct txn_borrow {
     struct key_list declared;
     struct expected_keys expected;
     struct keys_reservation *reservation; /* may be NULL */
+    struct borrow_charge charge;
     struct fiber *fiber;
     struct exec x; /* stands for the request in its undo log */
     struct resp_out out;
@@ -105,7 +106,11 @@ struct txn_borrow {
     bool is_blameless;      /* the failure does not count towards TXN_RETRY_COUNT_MAX */
 };
 
+static bool borrow_poll(struct shard *shard, struct task *task, struct budget *budget);
+
 void txn_borrow_init(struct txn_borrowers *all) {
+    all->poll.step = borrow_poll;
+    link_init_head(&all->charging);
     link_init_head(&all->starting);
     link_init_head(&all->ready);
 }
@@ -213,12 +218,23 @@ static bool borrow_review(struct txn_borrow *b) {
     return !undo_has_failed(&b->undo);
 }
 
+/* The memory that the borrower keeps while it waits. */
+static size_t borrow_kept_bytes(const struct txn_borrow *b) {
+    const struct lent_set *lent = &b->placed.loans->lent;
+    size_t bytes =
+        b->options.script_bytes(b->shard) + b->undo.bytes + b->undo.messages.len + b->placed.reply.len;
+    for (unsigned i = 0; i < lent->owner_count; i++)
+        bytes += lent->effects[i].text.len;
+    return bytes;
+}
+
 /* Suspends the borrower until its loans change. That time is not part of the duration of its commands. */
 static bool borrow_wait(struct txn_borrow *b) {
     struct shard *shard = b->shard;
     uint64_t begun = cycles_now();
     int64_t used_bytes = shard->run->nested_memory != NULL ? eviction_used_bytes(shard->eviction) : 0;
-    if (!b->options.suspend(shard, b->fiber))
+    if (!borrow_budget_try_cover(shard, &b->charge, borrow_kept_bytes(b)) ||
+        !b->options.suspend(shard, b->fiber))
         return borrow_fail(b, UNDO_NEEDS_KEY);
     for (const struct undo_caller *caller = b->undo.callers; caller != NULL; caller = caller->outer)
         caller->x->begun_ticks += shard->ticks - begun;
@@ -382,6 +398,7 @@ static void borrow_learn(struct txn_borrow *b) {
     struct loan_set *loans = b->placed.loans;
     struct borrow_hint *hint = borrow_hints_get(&b->shard->borrowers->hints, b->options.hint_id);
     const struct request *r = &b->placed.request;
+    hint->kept_bytes = b->charge.kept_bytes;
     for (unsigned i = 0; i < b->declared.count; i++) {
         struct loan *loan = loan_find(loans, b->declared.items[i].db, b->declared.items[i].name);
         if (loan == NULL)
@@ -413,7 +430,10 @@ static void borrow_learn(struct txn_borrow *b) {
 static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
     const struct shard *shard = b->shard;
     const struct request *r = &b->placed.request;
-    b->is_blameless |= borrow_is_refused(b);
+    bool lacks_memory = b->charge.is_refused || borrow_is_refused(b);
+    b->shard->engine.counters[COUNTER_borrower_memory_waits] += b->charge.is_refused;
+    b->is_blameless |= lacks_memory;
+    needs->kept_bytes = b->charge.kept_bytes;
     needs->reserves = b->reservation != NULL || borrow_is_refused(b);
     if (loan_set_is_recalled(b->placed.loans) || b->placed.loans->returned > BORROW_RETURNS_MAX)
         borrow_hints_note_recall(shard, borrow_hints_find(&shard->borrowers->hints, b->options.hint_id));
@@ -425,7 +445,7 @@ static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
             txn_retry_put_key(&needs->keys,
                               &(struct key_ref){.name = loan->late.key.key, .db = loan->late.key.db});
     bool is_contended = !b->is_blameless && r->retry_count != 0 && needs->keys.len != 0;
-    if (!borrow_is_refused(b) && (double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
+    if (!lacks_memory && (double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
         needs->method = RETRY_STOP;
     else if (borrow_may_lend(b) && is_contended)
         needs->method = RETRY_LEND;
@@ -476,6 +496,7 @@ static enum call_result borrow_finish(struct shard *shard, struct txn_lend_place
 static void borrow_free(struct txn_lend_placed *placed) {
     struct txn_borrow *b = CONTAINER_OF(placed, struct txn_borrow, placed);
     keys_end_reservation(b->shard, b->reservation);
+    borrow_budget_release(b->shard, &b->charge);
     loan_set_release(placed->loans);
     buf_deinit(&placed->reply);
     blob_list_deinit(&placed->blobs);
@@ -522,8 +543,15 @@ static void borrow_on_change(struct shard *shard, void *ctx) {
         link_push_back(&shard->borrowers->ready, &b->link);
 }
 
-/* Makes waiting borrowers ready, as far as the limit allows. */
-static void borrow_admit(struct txn_borrowers *all) {
+/* Makes waiting borrowers ready, as far as the budget and the limit allow. */
+static void borrow_admit(struct shard *shard) {
+    struct txn_borrowers *all = shard->borrowers;
+    LINK_FOR_EACH_SAFE (struct txn_borrow, b, &all->charging, link) {
+        if (!borrow_budget_is_granted(shard, &b->charge))
+            break;
+        link_remove(&b->link);
+        link_push_back(&all->starting, &b->link);
+    }
     LINK_FOR_EACH_SAFE (struct txn_borrow, b, &all->starting, link) {
         if (all->active_count == TXN_BORROW_ACTIVE_MAX)
             return;
@@ -533,10 +561,24 @@ static void borrow_admit(struct txn_borrowers *all) {
     }
 }
 
+static bool borrow_poll(struct shard *shard, struct task *task, [[maybe_unused]] struct budget *budget) {
+    borrow_admit(shard);
+    if (!link_is_empty(&shard->borrowers->charging))
+        task_add_delayed(shard, task, io_now_ns(shard->io) + NS_PER_MS);
+    return false;
+}
+
 static void borrow_enqueue(void *ctx) {
     struct txn_borrow *b = ctx;
-    link_push_back(&b->shard->borrowers->starting, &b->link);
-    borrow_admit(b->shard->borrowers);
+    struct txn_borrowers *all = b->shard->borrowers;
+    const struct borrow_hint *hint = borrow_hints_find(&all->hints, b->options.hint_id);
+    size_t expected_bytes =
+        b->charge.kept_bytes == 0 && hint != NULL ? hint->kept_bytes : b->charge.kept_bytes;
+    bool needs_charge = borrow_budget_ask(b->shard, &b->charge, expected_bytes);
+    link_push_back(needs_charge ? &all->charging : &all->starting, &b->link);
+    borrow_admit(b->shard);
+    if (UNLIKELY(!link_is_empty(&all->charging)) && !link_is_linked(&all->poll.link))
+        task_add(b->shard, &all->poll);
 }
 
 static uint64_t borrow_next_age(struct shard *shard) {
@@ -554,6 +596,7 @@ void txn_borrow_begin(struct shard *shard, const struct request *r, struct txn_b
     b->options = options;
     b->rules = borrow_rules_of(shard); /* I3 */
     b->known_keys = needs->keys;
+    b->charge.kept_bytes = needs->kept_bytes;
     b->context.random = needs->random;
     needs->keys = (struct buf){0};
     placed->request = *r;
@@ -618,7 +661,7 @@ static void borrow_run(struct txn_borrow *b) {
     link_remove(&b->link); /* a busy script may have got a notice */
     turn_learn(shard, &b->placed.request, b->ticks);
     borrow_conclude(b);
-    borrow_admit(all);
+    borrow_admit(shard);
 }
 
 void txn_borrow_run_due(struct shard *shard) {

@@ -23,6 +23,7 @@
 #include "core/base/link.h"
 #include "shards/execute/txn/borrow_hints.h"
 #include "shards/runtime/request.h"
+#include "shards/runtime/task.h"
 
 struct fiber;
 struct key_list;
@@ -37,6 +38,8 @@ enum {
 
 /* The borrowers that a shard coordinates. */
 struct txn_borrowers {
+    struct link charging;  /* borrowers that wait for their charge (borrow_budget.h) */
+    struct task poll;      /* checks those, since other shards give back their charges silently */
     struct link starting;  /* borrowers without a fiber */
     struct link ready;     /* borrowers that can continue */
     unsigned active_count; /* borrowers with a fiber */
@@ -67,6 +70,8 @@ struct txn_borrow_options {
     /* Calls fiber_suspend, and keeps the state of the running script from other commands meanwhile. Returns false if
      * the request cannot go on, whether or not it has been suspended. */
     bool (*suspend)(struct shard *shard, struct fiber *fiber);
+    size_t (*script_bytes)(
+        const struct shard *shard); /* what the running script would keep meanwhile, if any */
 };
 
 /* Copies the request, which starts in txn_borrow_run_due. */

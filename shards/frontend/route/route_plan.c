@@ -354,7 +354,8 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
         break;
     case PLAN_BORROW:
         txn_borrow_begin(shard, r,
-                         (struct txn_borrow_options){p->subject, p->hint_id, p->retry, scripting_suspend});
+                         (struct txn_borrow_options){p->subject, p->hint_id, p->retry, scripting_suspend,
+                                                     scripting_run_bytes});
         break;
     case PLAN_GLOBAL: start_global(shard, p); break;
     }

@@ -34,6 +34,7 @@
 #include "shards/execute/scripts/functions.h"
 #include "shards/execute/scripts/script_busy.h"
 #include "shards/execute/scripts/scripting.h"
+#include "shards/execute/txn/borrow_budget.h"
 #include "shards/execute/txn/loan.h"
 #include "shards/execute/txn/told_times.h"
 #include "shards/execute/txn/txn_borrow.h"

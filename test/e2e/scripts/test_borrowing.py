@@ -347,6 +347,38 @@ def test_other_commands_and_scripts_run_while_a_script_waits(suspended):
     assert stats["cmdstat_incr"].startswith("calls=2,") and stats["cmdstat_eval"].startswith("calls=2,")
 
 
+KEEPERS = {
+    "values": "local kept = ('x'):rep(1000):rep(1000)",
+    "values beyond the budget": "local kept = ('x'):rep(1000):rep(5000)",
+    "messages": "for i = 1, 100 do redis.call('publish', 'news', ARGV[3]) end",
+    "old values": "for i = 1, 300 do redis.call('append', ARGV[2] .. i, 'x') end",
+}
+
+
+@pytest.mark.parametrize("kept", KEEPERS)
+def test_waiting_scripts_share_one_budget(new_server, kept):
+    """Each keeps about 1 MB or more, the budget is 4 MiB, and each reports the size of its shard's Lua heap."""
+    server = new_server(shards=3, args={"maxmemory": "64mb", "move-clients": "no", **stall.ARGS})
+    client, runners = server.client(), [client_on(server, i % 2) for i in range(12)]
+    besides, late = [client_on(server, shard) for shard in (0, 1)], keys_of(2, 3, 12)
+    tags = [f"{{{keys_of(i % 2, 3)[0]}}}{i}:" for i in range(12)]
+    if kept == "old values":
+        client.pipeline(*(("SETRANGE", f"{tag}{n}", 3000, "x") for tag in tags for n in range(1, 301)))
+    client_on(server, 0)("SUBSCRIBE", "news")
+    script = REVEAL + KEEPERS[kept] + " redis.call('incr', ARGV[1]) return collectgarbage('count') * 1024"
+    waits = []
+    for _ in range(2):  # the second time, they are known to need much, and wait before they begin
+        with counting(client) as counted:
+            with stall.stalled(server, 2):
+                for runner, key, tag in zip(runners, late, tags):
+                    runner.send("EVAL", script, 0, *hidden(key, tag, "x" * 10000))
+                stall.settle(*besides * 5)
+            assert max(runner.reply() for runner in runners) < (12 if "beyond" in kept else 5) << 20
+        assert counted.global_stops == 0
+        waits.append(int(info_dict(client("INFO", "stats"))["borrower_memory_waits"]))
+    assert waits[0] == waits[1] > 0 and client("MGET", *late) == [b"2"] * 12
+
+
 def test_a_command_that_needs_a_held_key_goes_first(suspended):
     s = suspended
     with s.script():
