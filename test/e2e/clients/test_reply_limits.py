@@ -100,14 +100,14 @@ def test_a_script_reads_more_than_its_client_may_get(limited):
         assert client("EVAL", f"return #redis.call('{command}', KEYS[1])", 1, key) == length
 
 
-@pytest.mark.fails_with_many_shards("each shard gets a copy of a script's messages, and these pile up", strict=False)
+@pytest.mark.fails_with_many_shards("each shard gets a copy of a script's messages, and these pile up")
 def test_the_messages_of_one_script_end_at_a_subscribers_limit(new_server):
     """Redis 8.8 also stops at the limit, because it checks after each message."""
     server = new_server(shards=1, args={"client-output-buffer-limit": "pubsub 128kb 0 0"})
     publisher, *subscribers = [server.client() for _ in range(41)]
     for subscriber in subscribers:
         subscriber("SUBSCRIBE", "news")
-    with growth_below(server, GROWTH_BYTES_MAX):
+    with growth_below(server, GROWTH_BYTES_MAX / 2):
         publisher("EVAL", "for _ = 1, 600 do redis.call('PUBLISH', 'news', ARGV[1]) end", 0, "x" * 5000)
     assert all(subscriber.is_closed() for subscriber in subscribers)
     assert "client_output_buffer_limit_disconnections:40" in publisher("INFO", "stats").decode()

@@ -34,7 +34,7 @@ WRITES = {
 }
 
 
-@pytest.mark.fails_with_many_shards("each shard expands or loads a value of its own, beyond maxmemory", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 @pytest.mark.axes("way")
 @pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.slow), 3])
 @pytest.mark.parametrize("way", [way if way in ("multi", "undeclared") else pytest.param(way, marks=pytest.mark.slow) for way in WRITES])
@@ -87,7 +87,7 @@ def receives(client, expected):
     return at == len(expected)
 
 
-@pytest.mark.fails_with_many_shards("each shard expands or loads a value of its own, beyond maxmemory", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 @pytest.mark.axes("way")
 @pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
 def test_many_clients_take_turns_to_expand_large_values(new_server, way):
@@ -157,6 +157,7 @@ def test_memory_stays_bounded_after_compression_is_turned_off(new_server, way):
     assert client("DBSIZE") == COUNT
 
 
+@pytest.mark.own_shards("bounds the sum of the shards' peaks of memory")
 def test_values_that_a_transaction_moves_to_another_database_are_compressed_again(new_server):
     server, client, keys = start(new_server, 3)
     with growth_below(server, 64 * MIB):

@@ -95,7 +95,7 @@ WIDE_READS = {
 }
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 @pytest.mark.axes("form", "policy")
 @pytest.mark.slow
 @pytest.mark.parametrize("form, policy", zip(WIDE_READS, itertools.cycle(["allkeys-lru", "noeviction"])))
@@ -302,6 +302,7 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, tiere
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0 and stat(client, "used_memory") < 1.1 * stat(client, "maxmemory"))
 
 
+@pytest.mark.own_shards("bounds the sum of the shards' peaks of memory")
 @pytest.mark.slow
 @pytest.mark.axes("form", "prefix", "value")
 @pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, "")])

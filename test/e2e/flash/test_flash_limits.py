@@ -50,7 +50,7 @@ def test_values_of_all_databases_spill_during_writes_and_loads(new_server, polic
         assert stat(client, "used_memory") < 6 << 20
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_the_policy_applies_while_all_movable_values_stay_locked(new_server):
     """Writes get OOM, as from a full Redis 8.8, and do not wait without end."""
     server = new_server(tier={"flash-size": "520mb"}, args=stall.ARGS | {"maxmemory": "4mb"}, shards=2)
@@ -79,7 +79,7 @@ def test_a_script_reads_a_key_that_its_transaction_only_tests(start):
     assert client.pipeline("MULTI", "EXISTS a b c d", ("EVAL", "return redis.call('STRLEN', 'a')", 0), "EXEC")[-1] == [4, 200]
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_a_shard_with_only_small_values_evicts_nothing_while_another_can_spill(start):
     client = start({"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"}, shards=4, program=failpoint_program())
     run(client, (("SET", f"{{a}}{i}", NOISE) for i in range(90)), depth=5)
@@ -88,7 +88,7 @@ def test_a_shard_with_only_small_values_evicts_nothing_while_another_can_spill(s
     assert stat(client, "evicted_keys") == 0
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_writes_go_on_while_values_spill_down_to_a_lowered_limit(start):
     client = start({"maxmemory": "24mb", "enable-debug-command": "yes"}, program=failpoint_program())
     run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
@@ -113,7 +113,7 @@ def test_large_values_spill_from_among_many_indexed_documents(start):
     assert int(info_dict(client("INFO", "flash"))["flash_keys"]) <= 200 + 1500
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_a_pipeline_of_writes_to_cold_values_waits_for_the_disk(start):
     client = start({"maxmemory": "8mb", "enable-debug-command": "yes"}, shards=1, program=failpoint_program())
     run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
@@ -121,7 +121,7 @@ def test_a_pipeline_of_writes_to_cold_values_waits_for_the_disk(start):
     run(client, (("RENAME", i, f"new{i}") for i in range(300)), depth=300)
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_a_pipeline_of_transactions_on_many_cold_values_waits_for_the_disk(start):
     client = start({"maxmemory": "8mb", "enable-debug-command": "yes", "client-turn-us": 1_000_000}, shards=1, program=failpoint_program())
     run(client, (("SET", i, NOISE) for i in range(340)), depth=5)
@@ -131,7 +131,7 @@ def test_a_pipeline_of_transactions_on_many_cold_values_waits_for_the_disk(start
     assert {reply for results in replies[18::19] for reply in results} <= {0, 1}
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
     server = new_server(tier={"flash-size": "520mb"}, args={"maxmemory": "16mb"}, shards=2)
     client, readers = server.client(), [server.client() for _ in range(100)]
@@ -142,7 +142,7 @@ def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
     assert stat(client, "used_memory_peak") < 100 << 20  # of 300 MB; some copies pass while the other shard has no CPU
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_large_reads_in_a_pipeline_neither_fail_nor_block(start):
     client = start({"maxmemory": "4mb"}, shards=1)
     run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
@@ -170,7 +170,7 @@ def test_an_index_over_more_documents_than_fit_into_ram_costs_no_key(flash_dir, 
         assert client("DBSIZE") == 800
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 @pytest.mark.axes("policy")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
 def test_indexed_documents_spill_from_among_many_small_keys(new_server, policy):

@@ -51,7 +51,7 @@ def test_info_metrics_and_status_follow_the_load(new_server):
     wait_for_info(client, "flash", "flash_status", "full")
 
 
-@pytest.mark.fails_with_many_shards("the flash tier needs RAM and regions for each shard", strict=False)
+@pytest.mark.own_shards("its limits are sized for few shards")
 def test_the_doctor_says_when_the_file_cannot_fill(new_server):
     client = new_server(args=FLASH | {"maxmemory": "10mb"}).client()
     client.pipeline(*[("SETRANGE", key, 7000, "x") for key in range(1500)])

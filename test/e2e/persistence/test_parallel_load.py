@@ -158,6 +158,7 @@ def fill_one_value(client, kind, size):
         client.pipeline(*[(kind, "a", *words(i)) for i in range(len(pieces))])
 
 
+@pytest.mark.own_shards("bounds the sum of the shards' peaks of memory")
 @pytest.mark.axes("kind", "source")
 @pytest.mark.parametrize("kind, shards, source", [
     ("string", 1, "basalt"), ("HSET", 4, "basalt"), ("RPUSH", 16, "redis"), ("compressed", 4, "redis"), ("ZADD", 4, "socket"),

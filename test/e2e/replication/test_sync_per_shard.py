@@ -220,7 +220,7 @@ def test_the_death_of_the_primary_leaves_the_old_data(node, mode):
     assert_old_data(replica)
 
 
-@pytest.mark.fails_with_many_shards("each shard stream has its own socket buffers, into which the test's data fits", strict=False)
+@pytest.mark.own_shards("its data must not fit into the socket buffers of the shard streams")
 @pytest.mark.axes("ending", "reason")
 @pytest.mark.parametrize("ending, reason", [(lambda process: process.kill(), "lost"), (suspend, "has not read its snapshot")], ids=["dies", "hangs"])
 def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot(node, ending, reason):

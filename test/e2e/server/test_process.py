@@ -235,12 +235,12 @@ def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     assert "maxclients has been reduced to 164" in server.log_since_start()
 
 
-@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors", strict=False)
 @pytest.mark.parametrize("limit, shards, primary_shards, args", [
     pytest.param("-Sn 100", 32, 32, {"appendonly": "yes"}, id="streams and AOF"),
     pytest.param("-Sn 100", 4, 64, {}, id="larger primary"),
     pytest.param("-Sn 100", 16, 1, {"maxclients": 10}, id="CONFIG SET"),
-    pytest.param("-n 132", 8, 8, {"appendonly": "yes", "appendfsync": "always", "shard-ports": "yes"}, id="hard limit")])
+    pytest.param("-n 132", 8, 8, {"appendonly": "yes", "appendfsync": "always", "shard-ports": "yes"}, id="hard limit",
+                 marks=pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors"))])
 def test_a_replica_with_all_its_clients_can_write_its_files(new_server, limit, shards, primary_shards, args):
     """Redis 8.8.0 serves maxclients clients under a low limit of open files, and SAVE and BGREWRITEAOF succeed."""
     primary, server = new_server(shards=primary_shards), new_server(shards=shards, args={"maxclients": 100} | args, start=False)
