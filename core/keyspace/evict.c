@@ -124,7 +124,9 @@ ATTR_LINK_INLINE uint64_t evict_score(const struct entry *e, const struct evict_
         return EVICT_TIME_END - latest + ((latest - entry_lru(e)) & EVICT_CLOCK_MASK);
     }
     if (rules->policy == EVICT_ALLKEYS_AUTO)
-        return 1 + (uint64_t)hit_model_score(rules->model, entry_lru(e), rules->model_clock);
+        return 1 + (uint64_t)(rules->includes_blessed /* nothing is evicted, so nothing is spared */
+                                  ? hit_model_score(rules->model, entry_lru(e), rules->model_clock)
+                                  : hit_model_eviction_score(rules->model, entry_lru(e), rules->model_clock));
     if (rules->policy == EVICT_VOLATILE_TTL)
         return EVICT_TIME_END - (uint64_t)entry_expire_ms(e);
     return evict_policy_is_lfu(rules->policy) ? 1 + UINT8_MAX - (uint64_t)evict_frequency(e, rules) : 1;

@@ -76,6 +76,10 @@ uint32_t hit_model_create(struct hit_model *model, uint64_t hash, uint32_t clock
  * hit_model_rank was given the same counts. */
 uint32_t hit_model_score(struct hit_model *model, uint32_t state, uint32_t clock);
 
+/* Like hit_model_score, for evicting the key. A key that was used while the last 5 % of the cache was replaced, such as
+ * a lock, scores below all others. Among such keys the oldest goes first. */
+uint32_t hit_model_eviction_score(struct hit_model *model, uint32_t state, uint32_t clock);
+
 /* Adds the exposure that one sampled key stands for. */
 void hit_model_expose(struct hit_model *model, uint32_t state, uint32_t clock, double exposure);
 

@@ -2,6 +2,7 @@
 Expected values: Redis 8.8.0, which has one keyspace. RESTORE makes keys old without waiting."""
 
 import functools
+import random
 
 import pytest
 
@@ -154,6 +155,20 @@ def test_auto_keeps_the_working_set_during_scans(server):
     assert misses(client, hot) < 20
     assert client("OBJECT", "FREQ", hot[0]) >= 0
     assert isinstance(client("OBJECT", "IDLETIME", hot[0]), Error)
+
+
+def test_auto_spares_a_key_that_was_just_written(server):
+    """The popular keys alone would fill the cache, and it has learned that new keys are never read."""
+    client, rng = server.client(), random.Random(0)
+    limit(client, "allkeys-auto", 2 * MB)
+    locks = [f"lock{i}" for i in range(10)]
+    popular = [f"popular{i}" for i in range(500)]
+    misses(client, popular)
+    for turn in range(80):  # each replaces about 3 % of the cache
+        run(client, (("SET", lock, 1, "PX", HOUR_MS) for lock in locks))
+        client("TOUCH", *rng.sample(popular, 200))
+        misses(client, [f"new{turn}:{k}" for k in range(15)])
+        assert client("DEL", *locks) == len(locks)
 
 
 def test_auto_evicts_old_keys_first_when_nothing_is_read(server):
