@@ -31,6 +31,7 @@ static void file_free_strings(struct rdb_file_reader *f) {
     rdb_string_deinit(&f->key);
     rdb_string_deinit(&f->name);
     rdb_string_deinit(&f->value);
+    rdb_string_deinit(&f->name_mark);
 }
 
 void rdb_file_jump(struct rdb_file_reader *f, uint64_t from, uint64_t limit) {
@@ -219,15 +220,27 @@ static enum rdb_item file_refuse_opcode(struct rdb_file_reader *f, unsigned opco
 /* ---- items ---- */
 
 /* The length of the name is tested first, so that a stream is not asked for more bytes than the field has. */
+static bool take_field_head(struct rdb_reader *r, struct bytes head) {
+    return rdb_reader_ensure(r, 1) && r->at[0] == (uint8_t)head.ptr[0] && rdb_reader_ensure(r, head.len) &&
+           memcmp(r->at, head.ptr, head.len) == 0 && rdb_reader_raw(r, head.len) != NULL;
+}
+
 bool rdb_file_take_skip_mark(struct rdb_reader *r, struct rdb_access *access) {
-    struct bytes head = RDB_FILE_SKIP_MARK;
-    if (!rdb_reader_ensure(r, 1) || r->at[0] != (uint8_t)head.ptr[0] || !rdb_reader_ensure(r, head.len) ||
-        memcmp(r->at, head.ptr, head.len) != 0)
+    if (!take_field_head(r, RDB_FILE_SKIP_MARK))
         return false;
-    const unsigned char *field = rdb_reader_raw(r, head.len + sizeof access->skip_mark);
+    const unsigned char *field = rdb_reader_raw(r, sizeof access->skip_mark);
     if (field != NULL)
-        memcpy(&access->skip_mark, field + head.len, sizeof access->skip_mark);
+        memcpy(&access->skip_mark, field, sizeof access->skip_mark);
     return true;
+}
+
+static bool file_take_name_mark(struct rdb_file_reader *f) {
+    if (!take_field_head(&f->window.reader, RDB_FILE_NAME_MARK))
+        return false;
+    rdb_string_deinit(&f->name_mark);
+    rdb_reader_string(&f->window.reader, &f->name_mark);
+    f->access.name_mark = f->name_mark.bytes;
+    return f->access.has_name_mark = true;
 }
 
 /* Reads an attribute of the next record, a template or a hint. False: the opcode is none of these. */
@@ -252,7 +265,7 @@ static bool file_read_attribute(struct rdb_file_reader *f, unsigned opcode) {
         f->access.has_idle = true;
         return true;
     case RDB_OP_NO_EVICT: f->access.is_blessed = f->version < RDB_VERSION_VALKEY; return f->access.is_blessed;
-    case RDB_OP_AUX: return rdb_file_take_skip_mark(r, &f->access);
+    case RDB_OP_AUX: return rdb_file_take_skip_mark(r, &f->access) || file_take_name_mark(f);
     case RDB_OP_SELECT_DB:
         f->db = rdb_reader_length(r);
         f->db_keys = 0;

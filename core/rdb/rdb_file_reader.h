@@ -62,6 +62,7 @@ struct rdb_file_reader {
     bool has_value;    /* the last entry's value has not been read yet */
     bool is_past_head; /* a key has been read, or the start of the file has not */
     uint64_t limit;
+    struct rdb_string name_mark;
 };
 
 /* Prepares to read from `source`. The first rdb_file_next reads the signature. */

@@ -6,6 +6,7 @@
 
 #include "core/base/digest/crc64.h"
 #include "core/base/num.h"
+#include "core/value/hash.h"
 
 #include <stdio.h>
 
@@ -91,6 +92,12 @@ void rdb_file_put_key(struct rdb_writer *w, const struct entry *e, unsigned type
         rdb_writer_byte(w, RDB_OP_AUX);
         rdb_writer_raw(w, RDB_FILE_SKIP_MARK.ptr, RDB_FILE_SKIP_MARK.len);
         rdb_writer_raw(w, &access.skip_mark, sizeof access.skip_mark);
+    }
+    if (UNLIKELY(access.has_name_mark)) {
+        struct buf mark = {0};
+        hash_put_name_mark(e, &mark);
+        rdb_file_put_aux(w, RDB_FILE_NAME_MARK.ptr + 1, buf_bytes(&mark));
+        buf_deinit(&mark);
     }
     if (entry_has_expire(e)) {
         rdb_writer_byte(w, RDB_OP_EXPIRE_MS);

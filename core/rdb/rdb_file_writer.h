@@ -36,13 +36,18 @@ struct rdb_file_info {
 /* What follows RDB_OP_AUX in the field that has the next key's skip mark: the name, and the tag of a 32-bit integer. */
 #define RDB_FILE_SKIP_MARK BYTES_LIT("\013basalt-skip\302")
 
+/* The name of the AUX field that has the next key's name mark (core/value/hash.h), after its length. */
+#define RDB_FILE_NAME_MARK BYTES_LIT("\014basalt-names")
+
 /* The eviction state and the marks of a key. A record may have any of these fields. */
 struct rdb_access {
     uint64_t idle;     /* for LRU: seconds */
     uint8_t frequency; /* for LFU: a logarithmic counter */
     bool has_idle, has_frequency;
-    bool is_blessed;    /* RDB_OP_NO_EVICT, which needs RDB_VERSION_8_12 */
-    uint32_t skip_mark; /* see engine_skip_mark; 0: none */
+    bool is_blessed; /* RDB_OP_NO_EVICT, which needs RDB_VERSION_8_12 */
+    bool has_name_mark;
+    uint32_t skip_mark;     /* see engine_skip_mark; 0: none */
+    struct bytes name_mark; /* borrowed from the reader; a writer takes the mark from the entry */
 };
 
 /* Writes the signature, such as REDIS0010, in RDB_FILE_MAGIC_BYTES bytes. */

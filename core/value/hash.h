@@ -19,6 +19,7 @@
  * the contents unchanged. Only the entry's thread may call these functions. */
 #pragma once
 
+#include "core/base/buf.h"
 #include "core/base/num.h"
 #include "core/base/rng.h"
 #include "core/value/entry.h"
@@ -78,6 +79,18 @@ void hash_adopt(struct entry *e, struct hash_names_pool *pool);
 /* Like hash_adopt, for an entry that is about to be stored. A listpack that was built without a pool may also become a
  * shared hash. */
 void hash_share(struct entry *e, struct hash_names_pool *pool);
+
+/* A *name mark* makes a load share the names of a hash as the saved server did. It has, for each name of the hash's
+ * list, the byte 0 if the hash has that field, and otherwise the byte 1, a length byte and the name. Trailing bytes 0
+ * are left out.
+ *
+ * A hash needs one if it has lost fields. With `is_exact`, so does one whose list is rare, because a load would not
+ * share the first hashes of each list. */
+bool hash_needs_name_mark(const struct entry *e, bool is_exact);
+void hash_put_name_mark(const struct entry *e, struct buf *out);
+
+/* Like hash_share, for an entry of any type that was saved with a name mark. A wrong mark changes nothing. */
+void hash_share_by_mark(struct entry *e, struct hash_names_pool *pool, struct bytes mark);
 
 /* ---- reading ---- */
 

@@ -1,9 +1,8 @@
 /* hash_names.c: tables of name lists by content, and a Bloom filter that decides which lists are worth creating.
  *
- * While a pool's lists take 2 MiB, hashes with other names keep their own. A load decides anew which names are
- * shared: the first hashes with each list keep their own names, and one that has lost fields to HDEL no longer
- * shares with those that have them. Shared names count towards maxmemory, but not towards a key's MEMORY USAGE. Once
- * compression has been on, MEMORY USAGE counts each hash as if it had its own names.
+ * While a pool's lists take 2 MiB, hashes with other names keep their own. A load decides anew which names are shared,
+ * except for the hashes with a name mark (hash.h). Shared names count towards maxmemory, but not towards a key's MEMORY
+ * USAGE. Once compression has been on, MEMORY USAGE counts each hash as if it had its own names.
  *
  *   I1  A list's `refs` is REF_OF_HASH for each hash that uses it, plus REF_OF_POOL while it is in its pool's table.
  *       Whoever takes it to 0 frees the list. `bytes` is the memory of the lists in a pool's table, or in all tables.
@@ -37,7 +36,8 @@ enum {
     FILTER_ITEMS_MAX = 2048,
     IDLE_BYTES = 64 << 10,
     EXAMINED_PER_NEW_LIST = 4,
-    UNUSED_DIVISOR = 32, /* a sweep begins when this fraction of a pool's memory is unused */
+    UNUSED_DIVISOR = 32,    /* a sweep begins when this fraction of a pool's memory is unused */
+    RARE_HASHES_MAX = 1024, /* with more, the few that keep their own names in a load do not matter */
     REF_OF_POOL = 1,
     REF_OF_HASH = 2,
 };
@@ -78,6 +78,10 @@ size_t hash_names_find(const struct hash_names *names, struct bytes name) {
         if (LIKELY(bytes_equal_short(hash_names_get(names, (size_t)(at - tags)), name)))
             return (size_t)(at - tags);
     return names->count;
+}
+
+bool hash_names_is_rare(const struct hash_names *names) {
+    return atomic_load_explicit(&names->refs, memory_order_relaxed) / REF_OF_HASH <= RARE_HASHES_MAX;
 }
 
 static void pool_release(struct hash_names_pool *pool, size_t bytes) {
@@ -370,11 +374,11 @@ static bool is_repeated(struct hash_names_store *store, uint64_t hash, struct by
 }
 
 struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct bytes text, size_t count,
-                                          struct bytes key) {
+                                          const struct bytes *key) {
     dcheck(text.len <= HASH_NAMES_TEXT_BYTES_MAX);
     uint64_t hash = keyhash_hash(text, pool->store->seed);
     struct hash_names *names = pool_find(pool, text, hash);
-    if (UNLIKELY(names == NULL) && is_repeated(pool->store, hash, key))
+    if (UNLIKELY(names == NULL) && (key == NULL || is_repeated(pool->store, hash, *key)))
         names = pool_add(pool, text, count, hash, HASH_NAMES_POOL_BYTES_MAX);
     if (names != NULL)
         hash_names_retain(names);

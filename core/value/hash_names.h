@@ -80,6 +80,9 @@ static inline struct bytes hash_names_get(const struct hash_names *names, size_t
 /* The index of a name, or names->count if the list does not have it. */
 size_t hash_names_find(const struct hash_names *names, struct bytes name);
 
+/* True if few hashes use the list. */
+bool hash_names_is_rare(const struct hash_names *names);
+
 void hash_names_retain(struct hash_names *names);
 void hash_names_release(struct hash_names *names);
 
@@ -131,9 +134,9 @@ void hash_names_store_free_step(struct hash_names_store *store, struct budget *b
 bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, struct bytes last);
 
 /* Gives a reference to the list with this text of `count` names, for the hash under `key`. Creates the list if another
- * key recently had the same names and there is room. Otherwise returns NULL. */
+ * key recently had the same names, or `key` is NULL, and there is room. Otherwise returns NULL. */
 struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct bytes text, size_t count,
-                                          struct bytes key);
+                                          const struct bytes *key);
 
 /* Takes a reference to a list of any pool, and gives a reference to an equal list. The result is this pool's own list,
  * even if the pool is full. Only when out of memory is it `names` itself. */

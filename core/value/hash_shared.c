@@ -55,11 +55,13 @@ static inline bool draft_add(struct draft *draft, struct bytes name) {
     return true;
 }
 
+/* `e` is NULL if the names are known to repeat. */
 static struct hash_names *draft_intern(const struct draft *draft, size_t count, const struct entry *e,
                                        struct hash_names_pool *pool) {
+    struct bytes key = e != NULL ? entry_key(e) : BYTES_NONE;
     if (!OPTIMIZATION(shared_field_names))
         return NULL;
-    return hash_names_pool_intern(pool, bytes_of(draft->text, draft->bytes), count, entry_key(e));
+    return hash_names_pool_intern(pool, bytes_of(draft->text, draft->bytes), count, e != NULL ? &key : NULL);
 }
 
 /* ---- the block ---- */
@@ -244,33 +246,81 @@ void hash__unshare(struct entry *e, bool has_ttls) {
     hash__shared_free(shared);
 }
 
-void hash__share(struct entry *e, struct hash_names_pool *pool) {
-    dcheck(entry_object_encoding(e) == HASH_LISTPACK);
-    unsigned char *lp = entry_object(e);
+/* What a name mark (hash.h) says of the next name of a list. */
+enum mark_item { MARK_FIELD, MARK_GAP, MARK_WRONG };
+
+/* Takes the next item from a mark. *name_out is the name of a gap. */
+static inline enum mark_item mark_take(struct bytes *mark, struct bytes *name_out) {
+    const unsigned char *at = (const unsigned char *)mark->ptr;
+    *name_out = BYTES_NONE;
+    if (LIKELY(mark->len == 0))
+        return MARK_FIELD;
+    size_t bytes = at[0] == MARK_GAP && mark->len >= 2 ? 2u + at[1] : 1;
+    if (at[0] != MARK_FIELD && (bytes == 1 || bytes > mark->len))
+        return MARK_WRONG;
+    if (at[0] == MARK_GAP)
+        *name_out = bytes_of(at + 2, at[1]);
+    *mark = bytes_of(at + bytes, mark->len - bytes);
+    return (enum mark_item)at[0];
+}
+
+static bool has_unique_names(const struct hash_names *names) {
+    for (size_t i = 0; i < names->count; i++)
+        if (hash_names_find(names, hash_names_get(names, i)) != i)
+            return false;
+    return true;
+}
+
+/* Gives a reference to the list for a listpack hash and its mark, if any, or returns NULL. *bytes_out is the size of
+ * the values and gaps. */
+static inline struct hash_names *names_for(const struct entry *e, struct hash_names_pool *pool,
+                                           const struct bytes *mark, size_t *bytes_out) {
+    const unsigned char *at = (const unsigned char *)entry_object(e) + LISTPACK_HEADER_BYTES;
+    struct bytes rest = mark != NULL ? *mark : BYTES_NONE, name;
     char scratch[NUM_INT_TEXT_MAX];
     struct draft draft;
     size_t count = 0;
-    size_t bytes = 0;
-    draft.bytes = 0;
-    if (pool == NULL)
-        return;
-    for (const unsigned char *at = lp + LISTPACK_HEADER_BYTES; *at != LISTPACK_END; count++) {
-        const unsigned char *value = at + listpack_element_bytes(at);
-        size_t element_bytes = listpack_element_bytes(value);
-        if (!draft_add(&draft, listpack_element_get(at, scratch)) ||
-            element_bytes > ELEMENT_BYTES_MAX) /* I2 */
-            return;
-        bytes += element_bytes - 1;
-        at = value + element_bytes;
+    *bytes_out = draft.bytes = 0;
+    for (; *at != LISTPACK_END || rest.len != 0; count++) {
+        enum mark_item item = mark_take(&rest, &name);
+        size_t element_bytes = 2; /* as if a gap had a backlen */
+        if (item == MARK_WRONG || (item == MARK_FIELD && *at == LISTPACK_END))
+            return NULL;
+        if (item == MARK_FIELD) {
+            name = listpack_element_get(at, scratch);
+            at += listpack_element_bytes(at);
+            at += element_bytes = listpack_element_bytes(at);
+        }
+        if (!draft_add(&draft, name) || element_bytes > ELEMENT_BYTES_MAX) /* I2 */
+            return NULL;
+        *bytes_out += element_bytes - 1;
     }
-    if (count < HASH_NAMES_COUNT_MIN || bytes > VALUES_BYTES_MAX) /* I1 */
-        return;
-    struct hash_names *names = draft_intern(&draft, count, e, pool);
+    if (count < HASH_NAMES_COUNT_MIN || *bytes_out > VALUES_BYTES_MAX) /* I1 */
+        return NULL;
+    return draft_intern(&draft, count, mark == NULL ? e : NULL, pool);
+}
+
+static inline void share(struct entry *e, struct hash_names_pool *pool, const struct bytes *mark) {
+    dcheck(entry_object_encoding(e) == HASH_LISTPACK);
+    size_t bytes;
+    struct hash_names *names = pool != NULL ? names_for(e, pool, mark, &bytes) : NULL;
+    struct bytes rest = mark != NULL ? *mark : BYTES_NONE, name;
     if (names == NULL)
         return;
+    if (rest.len != 0 && !has_unique_names(names)) {
+        hash_names_release(names);
+        return;
+    }
+    unsigned char *lp = entry_object(e);
     struct hash_shared *shared = shared_new(names, bytes);
     char *to = (char *)shared->values;
-    for (const unsigned char *at = lp + LISTPACK_HEADER_BYTES; count > 0; count--) {
+    const unsigned char *at = lp + LISTPACK_HEADER_BYTES;
+    for (size_t count = names->count; count > 0; count--) {
+        if (mark_take(&rest, &name) == MARK_GAP) {
+            shared->head |= HASH_SHARED_HAS_GAPS;
+            *to++ = (char)HASH_SHARED_GAP;
+            continue;
+        }
         at += listpack_element_bytes(at);
         size_t value_bytes = hash__shared_value_bytes(at);
         to = bytes_copy_short(to, bytes_of(at, value_bytes));
@@ -278,6 +328,10 @@ void hash__share(struct entry *e, struct hash_names_pool *pool) {
     }
     entry_set_object(e, HASH_SHARED, shared);
     listpack_free(lp);
+}
+
+void hash__share(struct entry *e, struct hash_names_pool *pool) {
+    share(e, pool, NULL);
 }
 
 void hash__share_if_repeated(struct entry *e, struct hash_names_pool *pool) {
@@ -295,11 +349,43 @@ size_t hash_shared_name_bytes(const struct entry *e) {
     return hash__is_shared(e) ? hash_names_text(hash__shared_names(entry_object(e))).len : 0;
 }
 
+static bool is_listpack(const struct entry *e) {
+    return entry_type(e) == VALUE_HASH && entry_object_encoding(e) == HASH_LISTPACK && !entry_is_stub(e);
+}
+
 void hash_share(struct entry *e, struct hash_names_pool *pool) {
-    if (entry_type(e) == VALUE_HASH && entry_object_encoding(e) == HASH_LISTPACK && !entry_is_stub(e))
+    if (is_listpack(e))
         hash__share_if_repeated(e, pool);
     else
         hash_adopt(e, pool);
+}
+
+bool hash_needs_name_mark(const struct entry *e, bool is_exact) {
+    if (entry_type(e) != VALUE_HASH || entry_is_stub(e) || !hash__is_shared(e))
+        return false;
+    const struct hash_shared *shared = entry_object(e);
+    return hash__shared_has_gaps(shared) || (is_exact && hash_names_is_rare(hash__shared_names(shared)));
+}
+
+void hash_put_name_mark(const struct entry *e, struct buf *out) {
+    const struct hash_shared *shared = entry_object(e);
+    const unsigned char *value = shared->values;
+    for (size_t i = 0, gaps = hash__shared_gap_count(shared); gaps != 0; i++) {
+        struct bytes name = hash_names_get(hash__shared_names(shared), i);
+        buf_put_char(out, *value == HASH_SHARED_GAP ? MARK_GAP : MARK_FIELD);
+        if (*value == HASH_SHARED_GAP) {
+            buf_put_char(out, (char)name.len);
+            buf_put_bytes(out, name);
+            gaps--;
+        }
+        value += hash__shared_value_bytes(value);
+    }
+}
+
+void hash_share_by_mark(struct entry *e, struct hash_names_pool *pool, struct bytes mark) {
+    if (is_listpack(e))
+        share(e, pool, &mark);
+    hash_adopt(e, pool);
 }
 
 void hash_adopt(struct entry *e, struct hash_names_pool *pool) {
@@ -314,8 +400,8 @@ void hash__shared_check(const struct hash_shared *shared) {
     const struct hash_names *names = hash__shared_names(shared);
     size_t offset = 0;
     must(names->count >= HASH_NAMES_COUNT_MIN); /* I1 */
+    must(has_unique_names(names));
     for (size_t i = 0; i < names->count; i++) {
-        must(hash_names_find(names, hash_names_get(names, i)) == i);
         must(hash__shared_value_bytes(shared->values + offset) < ELEMENT_BYTES_MAX); /* I2 */
         offset += hash__shared_value_bytes(shared->values + offset);
     }

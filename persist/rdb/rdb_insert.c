@@ -38,7 +38,11 @@ bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keysp
         pack_put_text(&engine->skip_marks, entry_key(e));
         pack_put_u32(&engine->skip_marks, access.skip_mark);
     }
-    hash_share(e, databases_hash_names(engine, keyspace_db(ks)));
+    struct hash_names_pool *pool = databases_hash_names(engine, keyspace_db(ks));
+    if (UNLIKELY(access.has_name_mark))
+        hash_share_by_mark(e, pool, access.name_mark);
+    else
+        hash_share(e, pool);
     uint64_t hash = keyspace_hash(ks, entry_key(e));
     keyspace_prefetch(ks, hash);
     in->group[in->count++] = (struct rdb_pending_entry){e, hash, ks};

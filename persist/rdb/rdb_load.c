@@ -391,9 +391,11 @@ static struct batch *take_batch(struct worker *w) {
 static bool load_batches(struct worker *w) {
     for (struct batch *batch; (batch = take_batch(w)) != NULL;) {
         struct record record;
-        for (size_t at = 0; at < batch->len; at += sizeof record + record.key_bytes + record.value_bytes) {
-            memcpy(&record, batch->data + at, sizeof record);
-            if (!load_record(w, batch, &record, batch->data + at + sizeof record))
+        struct bytes *mark = &record.access.name_mark;
+        for (const char *at = batch->data; at < batch->data + batch->len; at = mark->ptr + mark->len) {
+            memcpy(&record, at, sizeof record);
+            mark->ptr = at + sizeof record + record.key_bytes + record.value_bytes;
+            if (!load_record(w, batch, &record, at + sizeof record))
                 break;
         }
         batch_free(batch);
@@ -447,8 +449,8 @@ static bool send_batches(struct worker *w) {
 }
 
 static bool add_to_batch(struct worker *w, unsigned thread, struct record *record, struct bytes value) {
-    struct bytes key = w->file.key.bytes;
-    size_t bytes = sizeof *record + key.len + value.len;
+    struct bytes key = w->file.key.bytes, mark = record->access.name_mark;
+    size_t bytes = sizeof *record + key.len + value.len + mark.len;
     struct batch *batch = w->filling[thread];
     if (batch == NULL || batch->cap - batch->len < bytes) {
         size_t cap = MAX_OF(bytes, w->batch_bytes);
@@ -463,6 +465,7 @@ static bool add_to_batch(struct worker *w, unsigned thread, struct record *recor
     record->value_bytes = value.len;
     char *to = mempcpy(mempcpy(batch->data + batch->len, record, sizeof *record), key.ptr, key.len);
     rdb_meter_copy(&w->meter, to, value.ptr, value.len, false);
+    rdb_meter_copy(&w->meter, to + value.len, mark.ptr, mark.len, false);
     batch->len += bytes;
     return true;
 }

@@ -4,8 +4,8 @@
 #include "core/base/link.h"
 #include "core/rdb/rdb_file_reader.h"
 
-/* One key on its way to the thread that owns it. In a batch the struct is stored unaligned, followed by the key and
- * `value_bytes` bytes of encoded value. */
+/* One key on its way to the thread that owns it. In a batch the struct is stored unaligned, followed by the key,
+ * `value_bytes` bytes of encoded value, and the name mark. */
 struct record {
     uint64_t key_at;   /* the key's offset in the input */
     uint64_t value_at; /* the value's offset if it is too large for a batch; otherwise 0 */

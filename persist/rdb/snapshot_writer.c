@@ -39,6 +39,7 @@
 #include "core/base/min_max.h"
 #include "core/exec/databases.h"
 #include "core/rdb/rdb_stub.h"
+#include "core/value/hash.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
 
@@ -263,6 +264,9 @@ static void open_record(struct snapshot_writer *w, struct snapshot_record *recor
     const struct engine *engine = w->options.engine;
     record->access =
         rdb_access_of(engine != NULL ? databases_rules(engine, db) : &(struct evict_rules){0}, e, skip_mark);
+    record->access.has_name_mark =
+        entry_type(e) == VALUE_HASH && !w->options.omits_name_marks &&
+        hash_needs_name_mark(e, engine != NULL && databases_limit_bytes(engine, db) != 0);
 }
 
 /* Ends a record that is wholly in the block. */

@@ -36,6 +36,7 @@ struct snapshot_writer_options {
     bool is_abandonable;  /* see struct io_file_op */
     bool is_compressing;
     bool has_checksum;
+    bool omits_name_marks; /* see core/value/hash.h */
 };
 
 /* A block that is being filled. */

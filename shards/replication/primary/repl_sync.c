@@ -384,8 +384,10 @@ static void begin_round(struct shard *shard, struct repl_sync *sync) {
     repl_round_at_snapshot(shard, &sync->pipe.snapshot, on_merged);
     sync->round = shard->server->repl.primary->snapshot_round;
     REPL_EACH_SESSION(session, shard->server->repl.primary) {
-        if (session->sync == sync && sync->is_streaming && sync->uses_senders)
+        if (session->sync == sync && sync->is_streaming && sync->uses_senders) {
             session->senders->first_phase = SENDER_BLOCKS;
+            sync->pipe.snapshot.omits_name_marks |= !session->senders->has_deps;
+        }
         if (session->sync == sync)
             repl_round__add_senders(shard, sync->round, session);
     }

@@ -448,6 +448,7 @@ static void part_begin(struct shard *shard, void *ctx) {
         .is_abandonable = s->is_abandonable,
         .is_compressing = config_snapshots(shard->engine.config)->rdbcompression && !s->is_uncompressed,
         .has_checksum = s->has_checksum,
+        .omits_name_marks = s->omits_name_marks,
     };
     snapshot_writer_init(&part->writer, &options);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);

@@ -77,6 +77,7 @@ struct snapshot {
     enum snapshot_indexes indexes; /* no definitions are saved if `slots` is set */
     bool has_checksum;
     bool is_uncompressed;          /* overrides rdbcompression */
+    bool omits_name_marks;         /* a replica of 0.3.0 refuses them in the blocks that arrive apart */
     bool is_final;                 /* writes are paused, and the server stops afterwards */
     bool is_abandonable;           /* a shutdown does not wait for a slow write; see has_abandoned */
     int stream_db;                 /* see struct rdb_file_info */

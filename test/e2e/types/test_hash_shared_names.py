@@ -76,6 +76,47 @@ def test_names_are_shared_after_a_restart_and_a_full_sync(new_server, appendonly
     assert_shared(replica)
 
 
+@pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
+@pytest.mark.parametrize("way", ["snapshot", "aof", "warm", "sync"])
+def test_a_load_needs_no_more_memory_than_the_saved_hashes_had(new_server, way):
+    """Database 0 has hashes that have lost fields, and database 1 has lists of names that only two hashes still use."""
+    args = {"db-maxmemory": "0 8mb noeviction 1 8mb noeviction", "appendonly": "yes" if way == "aof" else "no", "repl-diskless-sync-delay": 0}
+    server = new_server(shards=2, args=args | ({"warm-restart": "yes"} if way == "warm" else {}))
+    client, rng, names = server.client(), random.Random(0), [f"a-long-field-name-{i}" for i in range(20)]
+    run(client, (("HSET", key, *(text for name in names for text in (name, key))) for key in KEYS))
+    run(client, (("HDEL", key, *rng.sample(names, rng.randrange(1, 20))) for key in KEYS))
+    hashes = run(client, (("HGETALL", key) for key in KEYS))
+    client("SELECT", 1)
+    run(client, (("HSET", f"{{{n}}}{i}", *(text for name in names for text in (f"{n}{name}", 1))) for n in range(50) for i in range(4)))
+    run(client, (("DEL", f"{{{n}}}0", f"{{{n}}}1") for n in range(50)))
+    before = [db_bytes(client, db) for db in (0, 1)]
+    if way == "sync":
+        server = new_server(shards=2, args=args | {"replicaof": f"127.0.0.1 {server.port}"})
+        wait_for_info(server.client(), "replication", "master_link_status", "up")
+    else:
+        run(client, {"snapshot": ["SAVE"], "aof": ["BGREWRITEAOF"], "warm": []}[way])
+        wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
+        assert server.terminate() == 0
+        server.start()
+    client = server.client()
+    assert run(client, (("HGETALL", key) for key in KEYS)) == hashes
+    assert all(db_bytes(client, db) <= before[db] for db in (0, 1))
+
+
+@pytest.mark.not_with("flash", "compress", reason="needs hashes that share their names")
+def test_a_wrong_name_mark_changes_no_hash(new_server):
+    """The marks repeat a name, are cut off, have an unknown item, and have more fields than the hash."""
+    server = new_server(shards=1, args={"rdbchecksum": "no"})
+    run(server.client(), [*(("HSET", key, "a", 1, "b", 2, "c", 3) for key in range(7)), *(("HDEL", key, "b") for key in range(7)), "SAVE"])
+    server.kill()
+    data = (path := server.data_dir / "dump.rdb").read_bytes()
+    for wrong in b"\0\1\1c", b"\0\1\2b", b"\0\2\1b", b"\0\0\0\0":
+        assert b"basalt-names\4\0\1\1b" in data
+        data = data.replace(b"basalt-names\4\0\1\1b", b"basalt-names\4" + wrong, 1)
+    path.write_bytes(data)
+    assert run(server.start().client(), (("HMGET", key, "a", "b", "c") for key in range(7))) == [[b"1", None, b"3"]] * 7
+
+
 @pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself")
 @pytest.mark.not_with("flash", "compress", reason="measures the memory of values")
 def test_invented_names_are_accounted_and_freed(new_server):
