@@ -67,7 +67,9 @@ groups:
           runbook: TROUBLESHOOTING.md#out-of-memory
       - alert: BasaltDatabaseNearLimit
         # A cache is meant to be full, so only noeviction counts. Under a volatile policy, BasaltOutOfMemory reports the limit.
-        expr: basalt_db_memory_used_bytes / ignoring (policy) (basalt_db_memory_max_bytes{policy="noeviction"} > 0) > 0.9
+        expr: >-
+          basalt_db_memory_used_bytes / ignoring (policy) (basalt_db_memory_max_bytes{policy="noeviction"} > 0) > 0.9
+          unless (basalt_db_flash_used_bytes > 0) / basalt_db_flash_share_bytes < 0.9
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -112,7 +112,7 @@ uint64_t databases_limit_bytes(const struct engine *e, int db) {
 size_t databases_used_bytes(const struct engine *e, int db) {
     const struct keyspace *ks = engine_find_db(e, db);
     return (db == 0 ? e->indexes.bytes : 0) + hash_names_store_db_bytes(e->hash_names, db) +
-           (ks != NULL ? keyspace_bytes(ks) + keyspace_table_bytes(ks) + keyspace_absent_bytes(ks) : 0);
+           (ks != NULL ? keyspace_bytes(ks) + keyspace_table_bytes(ks) + keyspace_count_lent(ks).bytes : 0);
 }
 
 struct hash_names_pool *databases_hash_names(const struct engine *e, int db) {

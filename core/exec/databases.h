@@ -67,9 +67,9 @@ static inline struct keyspace_totals *databases_group(const struct engine *e, in
 #define DATABASES_TOTAL(engine, field)                                                                       \
     ((engine)->databases->unlimited.field + (engine)->databases->limited.field)
 
-/* The memory that counts towards a database's limit on this shard: its keys, values and table, wherever they are, the
- * field names that its hashes share, and in database 0 the search indexes. Deleted values do not count, even if they
- * are not yet freed. O(1). */
+/* The RAM that counts towards a database's limit on this shard: its keys, values and table, also while they are lent,
+ * the field names that its hashes share, and in database 0 the search indexes. Deleted values do not count, even if
+ * they are not yet freed. O(1). */
 size_t databases_used_bytes(const struct engine *e, int db);
 
 /* The pool in which the hashes of a database share their field names. Unlike the limit, it follows SWAPDB. */

@@ -367,13 +367,13 @@ static inline void count_loan(struct keyspace *ks, const struct keyspace_loan *l
 
 struct entry *keyspace_lend(struct keyspace *ks, struct bytes key, uint64_t hash,
                             struct keyspace_loan *loan_out) {
-    size_t subexpiring = ks->subexpiring, bytes = ks->bytes + ks->spilled_bytes;
+    size_t subexpiring = ks->subexpiring, bytes = ks->bytes;
     struct entry *e = keyspace_take(ks, key, hash);
     if (e == NULL) {
         *loan_out = (struct keyspace_loan){0};
         return NULL;
     }
-    *loan_out = (struct keyspace_loan){.bytes = bytes - ks->bytes - ks->spilled_bytes,
+    *loan_out = (struct keyspace_loan){.bytes = bytes - ks->bytes,
                                        .expire_ms = entry_expire_ms(e),
                                        .length_bin = (uint8_t)entry_length_known_bin(e),
                                        .is_counted = true,
@@ -521,14 +521,11 @@ size_t keyspace_table_bytes(const struct keyspace *ks) {
            length_counts_bytes(&ks->length_counts) + keyspace_prefetch__cache_bytes(ks);
 }
 
-size_t keyspace_absent_bytes(const struct keyspace *ks) {
-    return ks->lent.bytes + ks->spilled_bytes;
-}
-
 void keyspace_own_totals(const struct keyspace *ks, struct keyspace_totals *totals_out) {
     totals_out->count = ks->count;
     totals_out->expiring = ks->expiring;
     totals_out->stubs = ks->stubs;
+    totals_out->flash_bytes = ks->flash_bytes;
     totals_out->blessed = ks->blessed;
     totals_out->blessed_expiring = ks->blessed_expiring;
     for (unsigned i = 0; i < KEYSPACE_CLASS_COUNT; i++)
@@ -629,7 +626,7 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.blessed == ks->blessed);
     must(sums.blessed_expiring == ks->blessed_expiring);
     must(sums.stubs == ks->stubs);
-    must(ks->stubs != 0 || ks->spilled_bytes == 0);
+    must(ks->stubs != 0 || ks->flash_bytes == 0);
     must(sums.compressible == (ks->sizes != NULL ? ks->sizes->classes[KEYSPACE_COMPRESSIBLE].count : 0));
     must(ks->lent.count != 0 || ks->lent.bytes == 0);
     must(ks->lent.count != 0 || sums.deadline_sum == ks->deadline_sum);

@@ -79,6 +79,7 @@ struct keyspace_totals {
     size_t count;            /* of keyspace_count */
     size_t expiring;         /* of keyspace_expiring_count */
     size_t stubs;            /* keys whose value is on flash (keyspace_tier.h) */
+    size_t flash_bytes;      /* the space that those values take */
     size_t blessed;          /* keys with entry_is_blessed */
     size_t blessed_expiring; /* blessed keys with a TTL */
     /* Has keyspace_db_bit of each database whose figures have changed. The reader clears it. */
@@ -246,10 +247,6 @@ keyspace_time_sum keyspace_deadline_sum(const struct keyspace *ks);
 /* Bytes of all entries, and of the table itself with its indexes. */
 size_t keyspace_bytes(const struct keyspace *ks);
 size_t keyspace_table_bytes(const struct keyspace *ks);
-
-/* What the keys take besides keyspace_bytes and keyspace_table_bytes: the entries that are on loan, and the values on
- * flash. Moving a value to flash never raises the sum of the three. */
-size_t keyspace_absent_bytes(const struct keyspace *ks);
 
 /* The keyspace's own part of its totals, without `changed_dbs` and `emptied`. */
 void keyspace_own_totals(const struct keyspace *ks, struct keyspace_totals *totals_out);

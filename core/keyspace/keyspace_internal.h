@@ -42,7 +42,7 @@ struct keyspace {
     struct link emptied_link;               /* on totals->emptied */
     struct keyspace_tier *tier;             /* not owned; may be NULL */
     size_t stubs;                           /* see struct keyspace_totals; 0 without `tier` */
-    size_t spilled_bytes;                   /* the part of keyspace_absent_bytes that is on flash */
+    size_t flash_bytes;                     /* see keyspace_totals */
     struct keyspace_compressor *compressor; /* not owned; may be NULL */
     struct size_index *sizes;               /* NULL until an entry is counted in a class */
     size_t blessed, blessed_expiring;       /* see struct keyspace_totals */

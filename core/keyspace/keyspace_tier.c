@@ -9,14 +9,9 @@
  * turned on, and a value that has failed to shrink can lose it. */
 #include "core/keyspace/keyspace_tier.h"
 
-#include "core/base/min_max.h"
 #include "core/keyspace/keyspace_internal.h"
 
-enum {
-    TIER_LARGE_BYTES = 8 << 10, /* of a cold value; listing its stub costs next to nothing */
-    /* More than a stub and a record together add to a key and its value, if the key is counted once. */
-    TIER_OVERHEAD_BYTES = 64,
-};
+enum { TIER_LARGE_BYTES = 8 << 10 }; /* of a cold value; listing its stub costs next to nothing */
 
 /* What decides the class of an entry, besides its key and type. Zeroed: no entry. */
 struct tier_shape {
@@ -97,8 +92,7 @@ static void move_place(struct keyspace *ks, const struct entry *e, struct size_p
 }
 
 /* Accounts for a stub that has entered the table, with `change` 1, or has left it, with -1. */
-ATTR_NOINLINE static void count_stub(struct keyspace *ks, const struct entry *e, struct tier_shape shape,
-                                     int change) {
+ATTR_NOINLINE static void count_stub(struct keyspace *ks, struct tier_shape shape, int change) {
     if (shape.packing != 0)
         ks->compressor->count_use(ks->compressor, shape.packing, change);
     if (shape.location == 0) {
@@ -107,7 +101,8 @@ ATTR_NOINLINE static void count_stub(struct keyspace *ks, const struct entry *e,
     }
     size_t bytes = ks->tier->cold_bytes(shape.location);
     keyspace__note_change(ks);
-    ks->spilled_bytes += (size_t)change * (bytes - MIN_OF(bytes, entry_key(e).len + TIER_OVERHEAD_BYTES));
+    ks->flash_bytes += (size_t)change * bytes;
+    ks->totals->flash_bytes += (size_t)change * bytes;
     ks->stubs += (size_t)change;
     ks->totals->stubs += (size_t)change;
     ks->tier->on_stub(ks->tier, shape.location, change > 0);
@@ -125,9 +120,9 @@ static inline void reclassify(struct keyspace *ks, const struct entry *old, stru
     if (now.location == was.location && now.location != 0)
         return;
     if (shape_is_stub(now))
-        count_stub(ks, e, now, 1);
+        count_stub(ks, now, 1);
     if (shape_is_stub(was))
-        count_stub(ks, old, was, -1);
+        count_stub(ks, was, -1);
 }
 
 /* Decides on the mark of an entry with this shape, unless it is a stub, and returns the new shape. */
@@ -189,6 +184,7 @@ void keyspace_tier_unmark(struct keyspace *ks, struct entry *e) {
 
 void keyspace_tier__add_totals(const struct keyspace *ks, int sign) {
     ks->totals->stubs += (size_t)sign * ks->stubs;
+    ks->totals->flash_bytes += (size_t)sign * ks->flash_bytes;
     for (unsigned i = 0; ks->sizes != NULL && i < KEYSPACE_CLASS_COUNT; i++) {
         ks->totals->classes[i].count += (size_t)sign * ks->sizes->classes[i].count;
         ks->totals->classes[i].bytes += (size_t)sign * ks->sizes->classes[i].bytes;

@@ -67,8 +67,10 @@ static void check_shard_memory(const struct setup *setup, struct buf *text) {
 static void check_policy(const struct setup *setup, struct buf *text) {
     if (config_memory(setup->config)->maxmemory == 0 &&
         config_memory(setup->config)->maxmemory_policy != MAXMEMORY_NOEVICTION)
-        BUF_PUT_LIT(
-            text, "maxmemory-policy is set, but maxmemory is not, so no key is ever evicted. Set maxmemory.");
+        buf_printf(text, "maxmemory-policy is set, but maxmemory is not, so %s. Set maxmemory.",
+                   config_memory(setup->config)->db_maxmemory.count != 0
+                       ? "keys are evicted only at a db-maxmemory"
+                       : "no key is ever evicted");
 }
 
 static void check_db_limits(const struct setup *setup, struct buf *text) {

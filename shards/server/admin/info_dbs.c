@@ -111,12 +111,17 @@ static struct info_db_usage *info_dbs_get_usage(struct info_dbs *dbs, int number
 
 void info_dbs_update_usage(struct info_dbs *own, struct info_dbs *sum, int number,
                            const struct engine *engine) {
-    struct info_db_usage now = {.bytes = databases_used_bytes(engine, number)};
+    struct keyspace_totals totals = {0};
+    if (engine_find_db(engine, number) != NULL)
+        keyspace_own_totals(engine_find_db(engine, number), &totals);
+    struct info_db_usage now = {.bytes = databases_used_bytes(engine, number),
+                                .flash_bytes = totals.flash_bytes};
     memcpy(now.counters, engine->databases->of[number].counters, sizeof now.counters);
     if (own->usage.count <= (size_t)number && memcmp(&now, &(struct info_db_usage){0}, sizeof now) == 0)
         return;
     struct info_db_usage *old = info_dbs_get_usage(own, number), *total = info_dbs_get_usage(sum, number);
     total->bytes += now.bytes - old->bytes;
+    total->flash_bytes += now.flash_bytes - old->flash_bytes;
     for (size_t i = 0; i < COUNT_OF(now.counters); i++)
         total->counters[i] += now.counters[i] - old->counters[i];
     *old = now;

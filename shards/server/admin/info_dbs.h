@@ -25,6 +25,7 @@ struct info_db {
 /* What INFO dbstats shows of a database. */
 struct info_db_usage {
     uint64_t bytes; /* databases_used_bytes */
+    uint64_t flash_bytes;
     uint64_t counters[DATABASE_COUNTER_COUNT];
 };
 

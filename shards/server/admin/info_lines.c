@@ -140,6 +140,8 @@ void info_put_keyspace(const struct info *info, struct buf *text) {
 void info_put_dbstats(const struct info *info, struct buf *text) {
     const struct config_db_limits *limits = &config_memory(info->config)->db_maxmemory;
     const struct info_dbs *dbs = &info->sum.dbs;
+    uint64_t maxmemory = config_memory(info->config)->maxmemory;
+    double flash_bytes = (double)info->sum.figures.flash_capacity_bytes;
     for (size_t number = 0, next = 0; number < dbs->usage.count || next < limits->count; number++) {
         struct config_db_limit limit = {.policy = (int)config_memory(info->config)->maxmemory_policy};
         if (next < limits->count && (size_t)limits->items[next].db == number)
@@ -159,6 +161,12 @@ void info_put_dbstats(const struct info *info, struct buf *text) {
         info_put_number(text, ",keyspace_hits=", counters[DATABASE_HITS]);
         info_put_number(text, ",keyspace_misses=", counters[DATABASE_MISSES]);
         info_put_number(text, ",evicted_keys=", counters[DATABASE_EVICTIONS]);
+        if (flash_bytes != 0) {
+            info_put_number(text, ",flash_bytes=", usage.flash_bytes);
+            info_put_number(text, ",flash_share=",
+                            maxmemory != 0 ? (uint64_t)(flash_bytes * (double)limit.bytes / (double)maxmemory)
+                                           : 0);
+        }
         BUF_PUT_LIT(text, "\r\n");
     }
 }

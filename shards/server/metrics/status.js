@@ -181,20 +181,22 @@ function readCompression({lines, last}) {
   ]};
 }
 
-// A cache is meant to be full, so only a database that evicts nothing counts as near its limit.
-const isNearLimit = ({used_memory: used, maxmemory, maxmemory_policy: policy}) =>
-  maxmemory > 0 && used > NEAR_LIMIT * maxmemory && policy === 'noeviction';
+// A cache is meant to be full, so only a database that evicts nothing counts as near its limit, unless its values are moving to flash.
+const isNearLimit = ({used_memory: used, maxmemory, maxmemory_policy: policy, flash_bytes: flash, flash_share: share}) =>
+  maxmemory > 0 && used > NEAR_LIMIT * maxmemory && policy === 'noeviction' && !(flash > 0 && flash < NEAR_LIMIT * share);
 
 // The largest databases, after those that are near their limits. Hits and evictions count since the statistics were reset.
 function readDatabases(view) {
   const all = view.records('dbstat_db').sort((a, b) => isNearLimit(b) - isNearLimit(a) || b.used_memory - a.used_memory);
+  const usage = (used, limit) => bytes(Number(used)) + (limit > 0 ? ` of ${bytes(Number(limit))}` : '');
+  const hasFlash = all.some(db => db.flash_bytes !== undefined);
   const rows = all.slice(0, DATABASE_ROWS).sort((a, b) => a.number - b.number).map(db => {
     const ratio = hitRatio({hits: Number(db.keyspace_hits), misses: Number(db.keyspace_misses)});
-    const memory = bytes(Number(db.used_memory)) + (db.maxmemory > 0 ? ` of ${bytes(Number(db.maxmemory))}` : '');
-    return [`db${db.number}`, flag(memory, isNearLimit(db)), count(Number(db.keys)), ratio === undefined ? '' : percent(ratio), count(Number(db.evicted_keys))];
+    const flash = hasFlash ? [usage(db.flash_bytes, db.flash_share)] : [];
+    return [`db${db.number}`, flag(usage(db.used_memory, db.maxmemory), isNearLimit(db)), ...flash, count(Number(db.keys)), ratio === undefined ? '' : percent(ratio), count(Number(db.evicted_keys))];
   });
   return all.some(db => db.number > 0 || db.maxmemory > 0) && {
-    head: [all.length > rows.length ? `${rows.length} of ${all.length}` : '', 'memory', 'keys', 'hits', 'evicted'], rows};
+    head: [all.length > rows.length ? `${rows.length} of ${all.length}` : '', ...hasFlash ? ['RAM', 'flash'] : ['memory'], 'keys', 'hits', 'evicted'], rows};
 }
 
 const hasLimitedDatabase = ({lines}) => Object.keys(lines).some(key => key.startsWith('dbstat_db') && !lines[key].includes(',maxmemory=0,'));

@@ -19,8 +19,7 @@
  *
  * A tiny cache that fills quickly can evict keys before its first dictionary is ready. With more shards than the
  * default for its maxmemory, scripts on compressed values of 1 MiB can get the OOM error or evict keys, because each
- * shard needs room for plain copies. With a flash tier too, limited databases can evict many keys after loading files
- * that exceed maxmemory.
+ * shard needs room for plain copies.
  *
  * Far above, in I3, means by an eighth. A cache evicts keys only once the values beyond the share of plain ones
  * (ranking.c) are compressed. Snapshots and full syncs carry plain values, so they can be larger than maxmemory, and a
@@ -263,8 +262,9 @@ static struct engine *choose_loading_engine(const struct compressor *c) {
     return best;
 }
 
-static bool load_needs_room(const struct compressor *c) {
-    return c->compresses_all || !eviction_fits(c->shard->eviction, 0);
+static bool load_needs_room(const struct compressor *c, const struct engine *engine) {
+    return c->compresses_all || !eviction_fits(c->shard->eviction, 0) ||
+           ranking_compressible_fill(engine) > 1;
 }
 
 /* I2. A load waits for a training, because its values would otherwise take more memory than they did before. */
@@ -273,7 +273,7 @@ static void compress_for_load(struct compressor *c) {
     struct evict_pool pool = {0};
     if (engine == NULL || training_is_running(c->shard->server->training))
         return;
-    for (int64_t work = 0; work < LOAD_WORK && load_needs_room(c);) {
+    for (int64_t work = 0; work < LOAD_WORK && load_needs_room(c, engine);) {
         struct evict_victim victim = ranking_pop_compressible(c->shard, engine, &pool);
         if (victim.entry == NULL)
             break;
@@ -352,8 +352,11 @@ bool compression_is_training(struct shard *shard) {
 bool compression_is_behind_load(struct shard *shard) {
     struct compressor *c = shard->compressor;
     uint64_t limit = shard->eviction->limit_bytes;
-    if (limit == 0 || choose_loading_engine(c) == NULL ||
-        eviction_total_bytes(shard->eviction) <= limit + limit / MEMORY_MARGIN_DIVISOR)
+    const struct engine *engine = choose_loading_engine(c);
+    if (engine == NULL)
+        return false;
+    double fill = limit != 0 ? (double)eviction_total_bytes(shard->eviction) / (double)limit : 0;
+    if (MAX_OF(fill, ranking_compressible_fill(engine)) <= 1 + 1.0 / MEMORY_MARGIN_DIVISOR)
         return false;
     if (!compression_is_training(shard))
         atomic_store_explicit(&shard->wants_owner, true, memory_order_relaxed);
@@ -361,12 +364,12 @@ bool compression_is_behind_load(struct shard *shard) {
 }
 
 int compression_find_overfull_db(struct shard *shard, int first_db) {
-    int found = -1;
-    MEMORY_LIMITS_FOR_EACH (limit, shard)
-        if (!eviction_is_of_server(limit) && limit->db >= first_db && (found < 0 || limit->db < found) &&
-            !eviction_fits(limit, 0))
-            found = limit->db;
-    return shard->compressor->cold.keyspace.is_enabled ? found : -1;
+    const struct server *server = shard->server;
+    for (int db = first_db; db < shard->engine.db_count && shard->compressor->cold.keyspace.is_enabled; db++)
+        for (unsigned i = 0; i < server->shard_count && !eviction_fits(memory_limits_of(shard, db), 0); i++)
+            if (engine_find_db(&server->shards[i]->engine, db) != NULL)
+                return db;
+    return -1;
 }
 
 struct offer {

@@ -41,7 +41,8 @@ bool compression_is_behind_load(struct shard *shard);
 /* True while a dictionary is being trained. The shard is then woken in time to ask again. */
 bool compression_is_training(struct shard *shard);
 
-/* The first database from `first_db` on that exceeds its own limit. -1 if there is none, or compression is off. */
+/* The first database from `first_db` on that is in use, and whose limit is exceeded. -1 if there is none, or
+ * compression is off. Call it at the end of a load, while no shard adds a database. */
 int compression_find_overfull_db(struct shard *shard, int first_db);
 
 /* Shows a few values of a database to the training, if their kinds have no dictionary. If they have one by now, renews

@@ -251,8 +251,7 @@ int64_t tier_due_ms(const struct shard *shard) {
     bool has_io = tier->write.in_flight != 0 || !link_is_empty(&tier->write.queue) ||
                   !link_is_empty(&tier->write.failed) || !link_is_empty(&tier->read.in_flight) ||
                   !link_is_empty(&tier->collections) || tier->snapshot != NULL || tier->large.move != NULL;
-    bool is_waiting = tier->spill.holds_gate || tier->spill.refused_count != 0 ||
-                      tier->spill.unreachable_bytes != 0 || tier->spill.changed.count != 0 ||
+    bool is_waiting = tier->spill.holds_gate || tier->spill.has_given_up || tier->spill.changed.count != 0 ||
                       !link_is_empty(&tier->promoted.held);
     bool has_fault = tier->is_stalled || tier->health.unreadable.count != 0 ||
                      tier->health.published[TIER_FAULT_WRITE] != 0;

@@ -15,14 +15,13 @@
  *   I4  One free region is enough for a collection, however many holders it has. After a warm start with more shards,
  *       there may be fewer free regions than holders. Each holder then leaves its region of survivors to the next.
  *
- * A cache evicts in this way only while its file is over two thirds full. The records of keys that may not be evicted
- * are always copied, so a fuller file then means more copying. */
+ * A cache evicts in this way only while the file is over two thirds full, and it has two thirds of its own share. The
+ * records of keys that may not be evicted are always copied, so a fuller file then means more copying. */
 #include "shards/storage/flash/tier_collect.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
-#include "core/exec/databases.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_fetch.h"
@@ -31,6 +30,7 @@
 #include "shards/storage/flash/tier_walk.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction_victim.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/ranking.h"
 
 enum {
@@ -48,6 +48,12 @@ enum {
     COLLECT_BYTES_PER_WORK = 4,
 };
 
+/* On one holder, the limit's keys with a higher rank are evicted. */
+struct rank_bound {
+    const struct eviction *limit;
+    uint64_t rank_max;
+};
+
 struct collection {
     struct message message;
     struct tier_region *region;
@@ -56,8 +62,8 @@ struct collection {
     struct task task;
     struct tier_walk walk;
     bool may_evict;
-    uint64_t rank_max;      /* on this holder, keys with a higher rank are evicted */
-    size_t protected_bytes; /* of the copied records whose keys could not be evicted */
+    struct DYNARRAY(struct rank_bound) bounds; /* of the limits that it has met on this holder */
+    size_t protected_bytes;                    /* of the copied records whose keys could not be evicted */
     bool has_several_holders;
     bool is_waiting; /* the task is not queued */
 };
@@ -90,10 +96,28 @@ static struct engine *collect_find(const struct tier *tier, const struct tier_wa
     return NULL;
 }
 
+static bool collect_may_evict_from(const struct eviction *limit) {
+    return eviction_victim_may_evict(limit) &&
+           ranking_stored_bytes(limit) > ranking_store_share(limit) / 100 * COLLECT_FULL_PERCENT;
+}
+
+/* UINT64_MAX if the limit keeps all its keys. */
+static uint64_t collect_rank_max(struct collection *c, struct eviction *limit) {
+    if (!c->may_evict || !collect_may_evict_from(limit))
+        return UINT64_MAX;
+    for (size_t i = 0; i < c->bounds.count; i++)
+        if (c->bounds.items[i].limit == limit)
+            return c->bounds.items[i].rank_max;
+    DYNARRAY_PUSH(&c->bounds,
+                  (struct rank_bound){limit, ranking_stub_quantile(limit, COLLECT_KEPT_PERCENT / 100.0)});
+    return DYNARRAY_LAST(&c->bounds).rank_max;
+}
+
 static bool collect_try_evict(struct shard *shard, struct collection *c, const struct evict_victim *key) {
-    if (c->rank_max != UINT64_MAX && databases_own_limit(&shard->engine, key->db) == 0 &&
-        evict_is_eligible(key->entry, &shard->engine.evict)) {
-        if (ranking_of_stub(shard, key->entry, key->hash) <= c->rank_max)
+    struct eviction *limit = memory_limits_of(shard, key->db);
+    uint64_t rank_max = collect_rank_max(c, limit);
+    if (rank_max != UINT64_MAX && evict_is_eligible(key->entry, limit->rules)) {
+        if (ranking_of_stub(limit, key->entry, key->hash) <= rank_max)
             return false;
         if (eviction_victim_try_evict(shard, key))
             return true;
@@ -131,6 +155,7 @@ static bool collect_record(struct tier *tier, struct collection *c, struct budge
 /* Sends the collection to its next holder, or ends it. */
 static void collect_pass_on(struct tier *tier, struct collection *c) {
     unsigned next = shard_set_next(&c->unvisited, 0);
+    DYNARRAY_DEINIT(&c->bounds);
     if (next < SHARDS_MAX) {
         shard_set_remove(&c->unvisited, next);
         shard_send(tier->shard, next, &c->message);
@@ -182,9 +207,6 @@ static bool collect_step(struct shard *shard, struct task *task, struct budget *
 
 static void collect_on_arrival(struct shard *shard, struct message *message) {
     struct collection *c = CONTAINER_OF(message, struct collection, message);
-    struct evict_source keys = eviction_victim_source(shard->eviction);
-    c->rank_max =
-        c->may_evict ? ranking_stub_quantile(shard, &keys, COLLECT_KEPT_PERCENT / 100.0) : UINT64_MAX;
     link_push_back(&shard->tier->collections, &c->link);
     tier_walk__begin(&c->walk, shard->tier, c->region, TIER_WALK_CHUNK_BYTES);
     task_add(shard, &c->task);
@@ -248,12 +270,16 @@ static struct tier_region *collect_choose_oldest(const struct tier_file *file) {
     return oldest;
 }
 
-/* True if the cache is full, and the region with the fewest live bytes would take too much copying. */
+/* True if a cache is full, and the region with the fewest live bytes would take too much copying. */
 static bool collect_must_evict(const struct tier *tier, const struct tier_region *emptiest) {
     const struct tier_file *file = tier->file;
-    return (uint32_t)atomic_load(&emptiest->use) > file->region_bytes / 100 * COLLECT_KEPT_PERCENT &&
-           tier__live_bytes(tier) > file->capacity_bytes / 100 * COLLECT_FULL_PERCENT &&
-           !tier__is_loading(tier) && eviction_victim_may_evict(tier->shard->eviction);
+    if ((uint32_t)atomic_load(&emptiest->use) <= file->region_bytes / 100 * COLLECT_KEPT_PERCENT ||
+        tier__live_bytes(tier) <= file->capacity_bytes / 100 * COLLECT_FULL_PERCENT || tier__is_loading(tier))
+        return false;
+    MEMORY_LIMITS_FOR_EACH (limit, tier->shard)
+        if (collect_may_evict_from(limit))
+            return true;
+    return false;
 }
 
 /* `region` has the fewest live bytes. */

@@ -24,6 +24,7 @@
 #include "core/value/str.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_promoted.h"
+#include "shards/storage/flash/tier_spill.h"
 #include "shards/storage/flash/tier_wanted.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction_victim.h"
@@ -232,6 +233,10 @@ static bool large_step(struct shard *shard, struct task *task, struct budget *bu
     return false;
 }
 
+int tier_large__db(const struct tier *tier) {
+    return tier->large.move->victim.db;
+}
+
 void tier_large__wake(struct tier *tier) {
     struct large_move *move = tier->large.move;
     if (move == NULL || !move->is_waiting)
@@ -242,21 +247,20 @@ void tier_large__wake(struct tier *tier) {
 }
 
 /* A cache that has keys to evict may pass the file's ceiling, because evictions then make room. */
-static bool large_has_room(const struct tier *tier, const struct entry *e) {
+static bool large_has_room(struct tier *tier, const struct evict_victim *victim) {
+    const struct entry *e = victim->entry;
     const struct tier_file *file = tier->file;
     int64_t bytes =
         (int64_t)(entry_type(e) == VALUE_STRING && !entry_is_compressed(e) ? str_len(e) : entry_bytes(e));
     if (tier->shard->host.now_ms < tier->large.wary_until_ms) /* I5 */
         return bytes <= ((int64_t)atomic_load(&file->free_count) - file->reserve_count) * file->region_bytes;
-    struct evict_source keys = eviction_victim_source(tier->shard->eviction);
     return tier__live_bytes(tier) + bytes <= atomic_load(&file->ceiling_bytes) ||
-           (eviction_victim_may_evict(tier->shard->eviction) && evict_pool_eligible(&keys) != 0 &&
-            !tier__is_loading(tier));
+           (!tier__is_loading(tier) && tier_spill__can_make_room(tier, victim->db));
 }
 
 bool tier_large__begin(struct tier *tier, struct engine *engine, const struct evict_victim *victim) {
     must(tier->large.move == NULL);
-    if (!large_has_room(tier, victim->entry))
+    if (!large_has_room(tier, victim))
         return false;
     struct large_move *move = tier->large.move = mem_alloc(sizeof *move);
     *move = (struct large_move){.task = {.step = large_step, .task_class = TASK_CLASS_COMMAND},

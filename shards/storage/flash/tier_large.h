@@ -15,3 +15,6 @@ void tier_large__cancel(struct tier *tier);
 
 /* Lets a move that waits for the device try again. */
 void tier_large__wake(struct tier *tier);
+
+/* The database of the value that is moving. There must be one. */
+int tier_large__db(const struct tier *tier);

@@ -26,6 +26,7 @@
 #include "core/exec/databases.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_spill.h"
+#include "shards/storage/memory/memory_limits.h"
 
 enum {
     RECENT_MAXMEMORY_BYTES = 8 << 10, /* for each fingerprint */
@@ -47,11 +48,12 @@ struct promoted_value {
     uint64_t location;          /* I1; 0: released */
     uint64_t digest;            /* 0 for a split value, whose pieces have their own */
     int db;
-    unsigned returns;      /* as in struct tier_split */
-    struct link in_held;   /* I5 */
-    int64_t held_until_ms; /* monotonic */
-    bool is_staying;       /* TIER_PAST_STAYING */
-    size_t staying_bytes;  /* counted in promoted.staying_bytes (I4); else 0 */
+    unsigned returns;       /* as in struct tier_split */
+    struct link in_held;    /* I5 */
+    int64_t held_until_ms;  /* monotonic */
+    bool is_staying;        /* TIER_PAST_STAYING */
+    size_t staying_bytes;   /* counted in promoted.staying_bytes (I4); else 0 */
+    struct eviction *limit; /* of `db` at the promotion; counts staying_bytes too */
 };
 
 static bool recent_note(struct tier *tier, uint64_t hash) {
@@ -82,6 +84,7 @@ static void promoted_release(const struct tier *tier, struct promoted_value *val
 
 static void promoted_set_staying(struct tier *tier, struct promoted_value *value, size_t bytes) {
     tier->promoted.staying_bytes += bytes - value->staying_bytes;
+    value->limit->store.staying_bytes += bytes - value->staying_bytes;
     value->staying_bytes = bytes;
 }
 
@@ -165,12 +168,13 @@ bool tier_promoted__is_held(const struct tier *tier, uint64_t hash) {
     return false;
 }
 
-size_t tier_promoted__held_bytes(const struct tier *tier, const struct engine *engine) {
+size_t tier_promoted__held_bytes(const struct tier *tier, const struct engine *engine,
+                                 const struct eviction *limit) {
     size_t bytes = 0;
     LINK_FOR_EACH (const struct promoted_value, value, &tier->promoted.held, in_held) {
         const struct entry *e =
             keyspace_tier_find_movable(engine_find_db(engine, value->db), value->node.hash);
-        bytes += e != NULL ? entry_bytes(e) : 0;
+        bytes += e != NULL && (limit == NULL || limit == value->limit) ? entry_bytes(e) : 0;
     }
     return bytes;
 }
@@ -192,7 +196,10 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
     promoted_sweep(tier, SWEEP_BUCKETS, false); /* I3 */
     promoted_forget(tier, promoted_find(tier, record->db, hash));
     struct promoted_value *value = mem_alloc(sizeof *value);
-    *value = (struct promoted_value){.node.hash = hash, .location = location, .db = record->db};
+    *value = (struct promoted_value){.node.hash = hash,
+                                     .location = location,
+                                     .db = record->db,
+                                     .limit = memory_limits_of(tier->shard, record->db)};
     if (!tier_location_is_split(location))
         value->digest = promoted_digest(tier, record->whole);
     else if (is_write && is_straight_back)

@@ -1,6 +1,13 @@
 /* tier_spill.c: the flash file as the cold store of the ranking (shards/storage/memory/ranking.h).
  *
- * A replica spills to keep to maxmemory even with replica-ignore-maxmemory.
+ * Each limit spills its own values, also on a replica with replica-ignore-maxmemory. The limits divide the file:
+ *
+ *   the limit has        the file has room                      the file is full
+ *   less than its share  it spills                              a borrower evicts, or else the limit itself
+ *   its share            it *borrows* under an allkeys policy   it evicts, or refuses writes
+ *
+ * Under other policies a limit could not give the space back, so the file is full for it at its share. A load and a
+ * replica take what they need. A borrower evicts on the shard that spills, so it must have keys there.
  *
  * The documents under the prefix of a search index stay in RAM about 16 times as long as other values. A value that
  * *should stay* is also kept much longer than others of its size: a collection of over 64 KiB that has returned, or
@@ -9,7 +16,7 @@
  *   I1  While a shard must spill, and can or will be able to once the disk has caught up, no shard evicts. If memory
  *       then grows beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
  *   I2  The keys of the movable values may stay locked. If writes or a load have waited SPILL_PATIENCE_MS for searches
- *       that find nothing, the store is closed to those values, so maxmemory-policy applies. It opens again as soon as
+ *       that find nothing, the store is closed to those values, so the policy applies. It opens again as soon as
  *       there are others, or a search finds one.
  *
  * A shard that must spill and has nothing to do looks again every millisecond. Other shards free memory without telling
@@ -42,7 +49,7 @@ enum {
     SPILL_PROMOTED_PRICE = 2,  /* unlike a new value, it is known to be used again */
     SPILL_DOCUMENT_PRICE = 16, /* queries read the documents of an index without the policy's knowledge */
     SPILL_PATIENCE_MS = 4000,  /* I2 */
-    SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
+    SPILL_REFUSED_MAX = 64,    /* see spill_note_refused */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
     SPILL_UNPLANNED_KEPT =
         4,                /* the latest such values stay in RAM, since the next commands may use them again */
@@ -53,54 +60,100 @@ enum {
 
 enum spill_verdict {
     SPILL_WRITE,
-    SPILL_WAIT,  /* for a write, a collection, the move of a large value, or an interrupted command */
-    SPILL_DROP,  /* evict the victim instead, to spare the device or because that has failed */
-    SPILL_NEVER, /* the file is full, or the device has failed and the victim may not be evicted */
+    SPILL_WAIT,   /* for a write, a collection, the move of a large value, or an interrupted command */
+    SPILL_DROP,   /* evict the victim instead, to spare the device or because that has failed */
+    SPILL_RECALL, /* evict a key of a borrower first */
+    SPILL_NEVER,  /* the file is full, or the device has failed and the victim may not be evicted */
 };
 
-static enum spill_verdict spill_verdict(const struct tier *tier) {
-    const struct engine *engine = &tier->shard->engine;
-    bool may_drop_any = !evict_policy_is_volatile(engine->evict.policy) &&
-                        DATABASES_TOTAL(engine, blessed) == 0 && engine->databases->limited.count == 0;
+static bool spill_can_evict(struct eviction *limit) {
+    struct evict_source keys = eviction_victim_source(limit);
+    return eviction_victim_may_evict(limit) && evict_pool_eligible(&keys) != 0;
+}
+
+static bool spill_has_share(const struct eviction *limit) {
+    return ranking_stored_bytes(limit) >= ranking_store_share(limit);
+}
+
+static bool spill_is_borrower(struct eviction *limit) {
+    return limit->limit_bytes != 0 && spill_has_share(limit) && eviction_totals(limit)->stubs != 0 &&
+           spill_can_evict(limit);
+}
+
+/* A limit that can give back space on this shard, to one that lacks its share; else NULL. */
+static struct eviction *spill_find_borrower(struct tier *tier, const struct eviction *lender) {
+    if (!memory_limits_has_dbs(tier->shard) || spill_has_share(lender))
+        return NULL;
+    if (tier->spill.borrower != NULL && spill_is_borrower(tier->spill.borrower))
+        return tier->spill.borrower;
+    MEMORY_LIMITS_FOR_EACH (limit, tier->shard)
+        if (limit != lender && spill_is_borrower(limit))
+            return tier->spill.borrower = limit;
+    return NULL;
+}
+
+bool tier_spill__can_make_room(struct tier *tier, int db) {
+    struct eviction *limit = memory_limits_of(tier->shard, db);
+    return spill_can_evict(limit) || spill_find_borrower(tier, limit) != NULL;
+}
+
+static bool spill_may_borrow(const struct tier *tier, const struct eviction *limit) {
+    return !memory_limits_has_dbs(tier->shard) || evict_policy_is_allkeys(limit->rules->policy) ||
+           eviction_is_ignored(tier->shard) || tier__is_loading(tier);
+}
+
+static bool spill_may_drop_any(struct eviction *limit) {
+    return eviction_victim_may_evict(limit) && !evict_policy_is_volatile(limit->rules->policy) &&
+           eviction_totals(limit)->blessed == 0;
+}
+
+/* What becomes of the next victim of a limit. With NULL, only the device and the file are considered. */
+static enum spill_verdict spill_verdict(struct tier *tier, struct eviction *limit) {
     if (tier->is_paused)
         return SPILL_NEVER;
     if (UNLIKELY(busy_interrupts_command(tier->shard)))
         return SPILL_WAIT;
-    if (UNLIKELY(tier__is_broken(tier) || tier_write__is_over_limit(tier)) &&
-        eviction_victim_may_evict(tier->shard->eviction) && may_drop_any) {
+    if (limit != NULL && UNLIKELY(tier__is_broken(tier) || tier_write__is_over_limit(tier)) &&
+        spill_may_drop_any(limit)) {
         /* The shard lock protects every key from eviction, so the victim would have to be written. */
         bool must_write = key_locks_has_shard_lock(&tier->shard->locks);
         return must_write && !tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WAIT : SPILL_DROP;
     }
-    if (tier__is_broken(tier) ||
-        tier__live_bytes(tier) >= atomic_load_explicit(&tier->file->ceiling_bytes, memory_order_relaxed))
+    if (tier__is_broken(tier) || (limit != NULL && !spill_may_borrow(tier, limit) && spill_has_share(limit)))
         return SPILL_NEVER;
+    if (tier__live_bytes(tier) >= atomic_load_explicit(&tier->file->ceiling_bytes, memory_order_relaxed))
+        return limit != NULL && spill_find_borrower(tier, limit) != NULL ? SPILL_RECALL : SPILL_NEVER;
     return tier->large.move == NULL && tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WRITE : SPILL_WAIT;
 }
 
-static size_t spill_movable_bytes(const struct tier *tier, const struct engine *engine) {
-    size_t limited = engine->databases->limited.classes[KEYSPACE_MOVABLE].bytes;
-    bool takes_limited = limited != 0 && (tier__is_loading(tier) || memory_limits_may_take_ram(tier->shard));
-    return engine->databases->unlimited.classes[KEYSPACE_MOVABLE].bytes + (takes_limited ? limited : 0);
+/* Here and below, a `limit` of NULL stands for all values of `engine`, as in a load. Otherwise that is the shard's. */
+static size_t spill_movable_bytes(const struct engine *engine, struct eviction *limit) {
+    return limit != NULL ? eviction_totals(limit)->classes[KEYSPACE_MOVABLE].bytes
+                         : DATABASES_TOTAL(engine, classes[KEYSPACE_MOVABLE].bytes);
 }
 
-static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
-    return spill_movable_bytes(tier, engine) >
-               MAX_OF(tier->spill.unreachable_bytes, tier_promoted__held_bytes(tier, engine)) && /* I2 */
-           (tier->spill.refused_count < SPILL_REFUSED_MAX ||
-            tier__live_bytes(tier) < tier->spill.refused_live_bytes);
+static bool spill_has_victims(const struct tier *tier, const struct engine *engine, struct eviction *limit) {
+    const struct eviction *own = limit != NULL ? limit : tier->shard->eviction;
+    return spill_movable_bytes(engine, limit) >
+               MAX_OF(own->store.unreachable_bytes,
+                      tier_promoted__held_bytes(tier, engine, limit)) && /* I2 */
+           (own->store.refused_count < SPILL_REFUSED_MAX ||
+            tier__live_bytes(tier) < own->store.refused_live_bytes);
 }
 
-/* Counts a victim that cannot move. After SPILL_REFUSED_MAX of them, none is tried until the next tick, or until
- * deletions have made room. A load would otherwise fill the RAM meanwhile. */
-static void spill_note_refused(struct tier *tier) {
-    tier->spill.refused_count++;
-    tier->spill.refused_live_bytes = tier__live_bytes(tier);
+/* Counts the victims that cannot move. After SPILL_REFUSED_MAX in a row, none of that limit is tried until the next
+ * tick, or until deletions have made room. A load would otherwise fill the RAM meanwhile. */
+static void spill_note_refused(struct tier *tier, const struct evict_victim *victim, bool is_refused) {
+    struct eviction *limit =
+        tier__is_loading(tier) ? tier->shard->eviction : memory_limits_of(tier->shard, victim->db);
+    limit->store.refused_count = is_refused ? limit->store.refused_count + 1 : 0;
+    limit->store.refused_live_bytes = tier__live_bytes(tier);
+    tier->spill.has_given_up |= is_refused;
 }
 
-static void spill_note_found(struct tier *tier) { /* I2 */
-    tier->spill.unreachable_bytes = 0;
-    tier->spill.searched_ms = 0;
+static void spill_note_found(struct eviction *limit) { /* I2 */
+    limit->store.unreachable_bytes = 0;
+    limit->store.searched_ms = 0;
 }
 
 /* ---- spilling ---- */
@@ -121,10 +174,7 @@ static unsigned spill_large(struct tier *tier, struct engine *engine, const stru
         return 1;
     if (tier->large.move != NULL)
         return 0;
-    if (tier_large__begin(tier, engine, victim))
-        tier->spill.refused_count = 0;
-    else
-        spill_note_refused(tier);
+    spill_note_refused(tier, victim, !tier_large__begin(tier, engine, victim));
     return 1;
 }
 
@@ -137,7 +187,7 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
         return spill_large(tier, engine, victim);
     struct bytes record;
     if (!tier_encoder_whole(encoder, engine, victim, bytes_max, &record)) {
-        spill_note_refused(tier);
+        spill_note_refused(tier, victim, true);
         return work;
     }
     if (record.len == 0)
@@ -148,7 +198,7 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
     uint64_t location = kept != 0 ? kept : tier_write__append(tier, TIER_STREAM_NEW, record);
     if (location == 0)
         return 0;
-    tier->spill.refused_count = 0;
+    spill_note_refused(tier, victim, false);
     tier->shard->engine.counters[kept != 0 ? COUNTER_flash_reused_bytes : COUNTER_flash_spilled_bytes] +=
         record.len;
     tier__exchange(tier, engine, victim, entry_new_stub(victim->entry, location, encoder->method));
@@ -159,31 +209,33 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
 }
 
 /* The engine with the most movable bytes, or NULL if none can spill. */
-static struct engine *spill_choose_engine(const struct tier *tier) {
+static struct engine *spill_choose_engine(struct tier *tier) {
     struct engine *best = NULL;
     for (size_t i = 0; i < tier->engines.count; i++) {
         struct engine *engine = tier->engines.items[i];
-        if (spill_has_victims(tier, engine) &&
-            (best == NULL || spill_movable_bytes(tier, engine) > spill_movable_bytes(tier, best)))
+        if (spill_has_victims(tier, engine, NULL) &&
+            (best == NULL || spill_movable_bytes(engine, NULL) > spill_movable_bytes(best, NULL)))
             best = engine;
     }
-    return spill_verdict(tier) <= SPILL_WAIT ? best : NULL;
+    return spill_verdict(tier, NULL) <= SPILL_WAIT ? best : NULL;
 }
 
-static bool spill_is_possible(struct shard *shard) {
-    return ranking_can_move(shard->eviction);
-}
-
-static enum ranking_store_state store_state(struct shard *shard) {
-    const struct tier *tier = shard->tier;
-    enum spill_verdict verdict = spill_verdict(tier);
+/* Without maxmemory, nothing would keep a load within the RAM, so the values of limited databases stay too. */
+static enum ranking_store_state store_state(struct eviction *limit) {
+    struct shard *shard = limit->shard;
+    struct tier *tier = shard->tier;
+    if (UNLIKELY(shard->eviction->limit_bytes == 0))
+        return RANKING_STORE_CLOSED;
+    enum spill_verdict verdict = spill_verdict(tier, limit);
     if (verdict == SPILL_NEVER)
         return tier->is_paused || tier__is_broken(tier) ? RANKING_STORE_CLOSED : RANKING_STORE_FULL;
-    if (verdict == SPILL_WAIT && tier->large.move != NULL)
+    if (verdict == SPILL_WAIT && tier->large.move != NULL &&
+        memory_limits_of(shard, tier_large__db(tier)) == limit)
         return RANKING_STORE_MOVING;
     /* A load fills other engines, whose values are soon the shard's. */
-    if (!spill_has_victims(tier, &shard->engine))
-        return spill_choose_engine(tier) != NULL ? RANKING_STORE_BUSY : RANKING_STORE_CLOSED;
+    if (!spill_has_victims(tier, &shard->engine, limit))
+        return tier__is_loading(tier) && spill_choose_engine(tier) != NULL ? RANKING_STORE_BUSY
+                                                                           : RANKING_STORE_CLOSED;
     return verdict == SPILL_WAIT ? RANKING_STORE_BUSY : RANKING_STORE_READY;
 }
 
@@ -200,39 +252,40 @@ static double store_gain(struct shard *shard, const struct engine *engine, int d
                                                                           : 1));
 }
 
-static unsigned store_move(struct shard *shard, const struct evict_victim *victim) {
-    spill_note_found(shard->tier);
-    return spill_value(shard->tier, &shard->engine, victim);
+static unsigned store_move(struct eviction *limit, const struct evict_victim *victim) {
+    struct tier *tier = limit->shard->tier;
+    spill_note_found(limit);
+    if (spill_verdict(tier, limit) != SPILL_RECALL)
+        return spill_value(tier, &tier->shard->engine, victim);
+    unsigned work = eviction_victim_evict(tier->spill.borrower, 1, UINT64_MAX);
+    ranking_publish(tier->spill.borrower);
+    if (work != 0)
+        tier__note_progress(tier);
+    return work;
 }
 
 static uint64_t store_capacity_bytes(const struct shard *shard) {
     return (uint64_t)shard->tier->file->capacity_bytes;
 }
 
-static size_t store_staying_bytes(const struct shard *shard) {
-    return shard->tier->promoted.staying_bytes;
-}
-
 static bool store_is_held(const struct shard *shard, uint64_t hash) {
     return tier_promoted__is_held(shard->tier, hash) || tier_wanted__has(shard->tier, hash);
 }
 
-const struct ranking_store tier_spill__store = {store_state,          store_gain,          store_move,
-                                                store_capacity_bytes, store_staying_bytes, store_is_held};
+const struct ranking_store tier_spill__store = {store_state, store_gain, store_move, store_capacity_bytes,
+                                                store_is_held};
 
 /* The total is only peeked at, because a command is running. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     struct shard *shard = tier->shard;
-    uint64_t limit = config_memory(shard->engine.config)->maxmemory, margin = limit / MEMORY_MARGIN_DIVISOR;
-    uint64_t total =
-        eviction_published_bytes(shard->server) + eviction_reserved_bytes(shard->server) +
-        (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
-        (uint64_t)MAX_OF(eviction_used_bytes(shard->eviction) - shard->eviction->published_bytes, 0);
-    /* A database counts a value on flash at its compressed size, so a read could make it evict. */
     const struct eviction *own = memory_limits_of(shard, shard_runner(shard)->engine.entered.db);
-    if (tier->cold.keyspace.on_movable != NULL ||
-        (!eviction_is_of_server(own) &&
-         eviction_peek_total_bytes(own) + own->limit_bytes / MEMORY_MARGIN_DIVISOR > own->limit_bytes))
+    uint64_t limit = own->limit_bytes, margin = limit / MEMORY_MARGIN_DIVISOR;
+    uint64_t total = !eviction_is_of_server(own)
+                         ? eviction_peek_total_bytes(own)
+                         : eviction_published_bytes(shard->server) + eviction_reserved_bytes(shard->server) +
+                               (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
+                               (uint64_t)MAX_OF(eviction_used_bytes(own) - own->published_bytes, 0);
+    if (tier->cold.keyspace.on_movable != NULL)
         return false;
     return limit == 0 || total + margin < limit ||
            (is_wanted && total < limit + margin / 2 && !tier__is_broken(tier));
@@ -266,17 +319,17 @@ static void spill_for_load(struct tier *tier) {
     struct evict_pool pool = {0};
     if (engine == NULL)
         return;
-    for (unsigned work = 0; work < SPILL_LOAD_WORK && spill_verdict(tier) == SPILL_WRITE &&
+    for (unsigned work = 0; work < SPILL_LOAD_WORK && spill_verdict(tier, NULL) == SPILL_WRITE &&
                             !eviction_fits(tier->shard->eviction, 0);
          work++) {
         struct evict_victim victim = ranking_pop_movable(tier->shard, engine, &pool);
         if (victim.entry == NULL)
             break;
-        spill_note_found(tier);
+        spill_note_found(tier->shard->eviction);
         work += spill_value(tier, engine, &victim);
     }
     evict_pool_deinit(&pool);
-    spill_come_back(tier, spill_verdict(tier) == SPILL_WRITE);
+    spill_come_back(tier, spill_verdict(tier, NULL) == SPILL_WRITE);
 }
 
 bool tier_spill__is_behind_load(struct tier *tier) {
@@ -286,7 +339,7 @@ bool tier_spill__is_behind_load(struct tier *tier) {
                       eviction_total_bytes(tier->shard->eviction) > limit + limit / MEMORY_MARGIN_DIVISOR &&
                       spill_choose_engine(tier) != NULL);
     if (is_behind)
-        spill_come_back(tier, spill_verdict(tier) == SPILL_WRITE);
+        spill_come_back(tier, spill_verdict(tier, NULL) == SPILL_WRITE);
     return is_behind;
 }
 
@@ -318,18 +371,24 @@ bool tier_spill__load_needs_turn(struct tier *tier) {
 }
 
 /* Starts a reclaim run, also on a replica, whose stream starts none. Returns true if writes must wait (I1). */
-static bool spill_reclaim(struct tier *tier) {
-    struct shard *shard = tier->shard;
-    bool can_work = spill_is_possible(shard) && spill_verdict(tier) != SPILL_WAIT;
-    if (can_work)
-        memory_reclaim_unstick(shard->eviction);
-    (void)memory_reclaim_start(shard->eviction);
-    if (!spill_is_possible(shard) || eviction_fits(shard->eviction, 0))
+static bool spill_reclaim(struct eviction *limit) {
+    struct shard *shard = limit->shard;
+    struct tier *tier = shard->tier;
+    if (eviction_fits(limit, 0) || !eviction_is_allowed(limit))
+        return false;
+    if (ranking_can_move(limit) && spill_verdict(tier, limit) != SPILL_WAIT)
+        memory_reclaim_unstick(limit);
+    (void)memory_reclaim_start(limit);
+    if (!ranking_can_move(limit) || eviction_fits(limit, 0))
         return false;
     /* More samples find nothing while all movable values are locked, which may last as long as a disk stall. */
-    spill_come_back(tier, shard->eviction->reclaim.state == RECLAIM_STUCK &&
-                              spill_verdict(tier) != SPILL_WAIT && key_locks_is_empty(&shard->locks));
-    return eviction_is_behind(shard->eviction);
+    spill_come_back(tier, limit->reclaim.state == RECLAIM_STUCK && spill_verdict(tier, limit) != SPILL_WAIT &&
+                              key_locks_is_empty(&shard->locks));
+    return eviction_is_behind(limit);
+}
+
+static bool spill_is_behind(struct eviction *limit) {
+    return eviction_is_behind(limit) && eviction_is_allowed(limit) && ranking_can_move(limit);
 }
 
 /* Ends the exemption of up to `bytes` of the promoted values. */
@@ -344,9 +403,11 @@ static void spill_count_promoted(struct tier *tier, int64_t bytes) {
 static int64_t spill_room_for_promoted(struct tier *tier) {
     struct shard *shard = tier->shard;
     int64_t limit = (int64_t)MIN_OF(config_memory(shard->engine.config)->maxmemory, INT64_MAX / 2);
-    bool can_move = spill_is_possible(shard);
-    if (limit == 0 || !eviction_is_allowed(shard->eviction) || spill_verdict(tier) > SPILL_WAIT ||
-        (!can_move && shard->eviction->lent_bytes == 0))
+    bool can_move = ranking_can_move(shard->eviction);
+    if (tier->spill.holds_gate && spill_verdict(tier, NULL) <= SPILL_WAIT)
+        return 0; /* the limit that is behind may be that of a database */
+    if (limit == 0 || !eviction_is_allowed(shard->eviction) ||
+        spill_verdict(tier, shard->eviction) > SPILL_WAIT || (!can_move && shard->eviction->lent_bytes == 0))
         return INT64_MAX;
     return limit + (can_move ? limit / MEMORY_MARGIN_DIVISOR / 2 : 0) -
            (int64_t)eviction_total_bytes(shard->eviction);
@@ -358,7 +419,7 @@ static int64_t spill_room_for_promoted(struct tier *tier) {
 static void spill_admit_promoted(struct tier *tier) {
     struct shard *shard = tier->shard;
     int64_t now_ns = io_now_ns(shard->io), room = MAX_OF(spill_room_for_promoted(tier), 0);
-    bool has_progress = room != 0 || spill_verdict(tier) == SPILL_WAIT;
+    bool has_progress = room != 0 || spill_verdict(tier, shard->eviction) == SPILL_WAIT;
     spill_count_promoted(tier, room);
     if (tier->spill.promoted.bytes != 0)
         spill_come_back(tier, room != 0);
@@ -378,17 +439,17 @@ void tier_spill__run(struct tier *tier) {
         DYNARRAY_DEINIT(&tier->spill.unplanned);
         tier->spill.unplanned_bytes = 0;
     }
-    bool is_over = !tier->is_paused && !eviction_fits(shard->eviction, 0);
-    enum spill_verdict verdict = spill_verdict(tier);
+    enum spill_verdict verdict = spill_verdict(tier, NULL);
     if (verdict != tier->spill.published_verdict) {
         tier->spill.published_verdict = verdict;
-        eviction_publish(shard->eviction);
-        memory_reclaim_unstick(
-            shard->eviction); /* a full file opens the gate, so evictions must begin at once */
+        MEMORY_LIMITS_FOR_EACH (limit, shard) {
+            eviction_publish(limit);
+            memory_reclaim_unstick(limit); /* a full file opens the gate, so evictions must begin at once */
+        }
     }
-    if (is_over && spill_is_loading(tier))
+    if (spill_is_loading(tier) && !eviction_fits(shard->eviction, 0))
         spill_for_load(tier);
-    bool holds_gate = is_over && eviction_is_allowed(shard->eviction) && spill_reclaim(tier);
+    bool holds_gate = !tier->is_paused && memory_limits_ask_pending(shard, spill_reclaim);
     if (holds_gate != tier->spill.holds_gate)
         gate_cause_set(shard->server, GATE_CAUSE_FLASH, holds_gate);
     tier->spill.holds_gate = holds_gate;
@@ -400,46 +461,47 @@ void tier_spill__run(struct tier *tier) {
 }
 
 bool tier_spill__needs_owner(struct tier *tier) {
-    struct shard *shard = tier->shard;
     return tier->spill.changed.count != 0 || tier->spill.promoted.bytes != 0 ||
-           (!tier->spill.holds_gate && eviction_is_behind(shard->eviction) &&
-            eviction_is_allowed(shard->eviction) && spill_is_possible(shard));
+           (!tier->spill.holds_gate && memory_limits_ask_pending(tier->shard, spill_is_behind));
 }
 
 /* ---- each tick ---- */
 
 /* I2. Time is counted in ticks, so a pause of the process does not count. Nor does a wait for the device, which may be
  * what keeps the keys locked, and which disk-stall-timeout limits. */
-static void spill_limit_search(struct tier *tier) {
+static void spill_limit_search(struct tier *tier, struct eviction *limit) {
     struct shard *shard = tier->shard;
     int64_t tick_ns = shard->next_tick_ns - io_now_ns(shard->io);
-    bool is_awaited = (tier->spill.holds_gate && shard->eviction->reclaim.state == RECLAIM_STUCK) ||
-                      tier_spill__is_behind_load(tier);
-    if (!is_awaited || spill_verdict(tier) == SPILL_WAIT ||
+    bool is_for_load = eviction_is_of_server(limit) && tier_spill__is_behind_load(tier);
+    bool is_for_writes =
+        tier->spill.holds_gate && limit->reclaim.state == RECLAIM_STUCK && spill_is_behind(limit);
+    if (!(is_for_load || is_for_writes) || spill_verdict(tier, limit) == SPILL_WAIT ||
         io_file_busy_ns(shard->io, IO_QUEUE_DIRECT) >= tick_ns)
         return;
-    tier->spill.searched_ms += tick_ns / NS_PER_MS;
-    if (tier->spill.searched_ms < SPILL_PATIENCE_MS)
+    limit->store.searched_ms += tick_ns / NS_PER_MS;
+    if (limit->store.searched_ms < SPILL_PATIENCE_MS)
         return;
-    const struct engine *engine = spill_choose_engine(tier);
-    tier->spill.unreachable_bytes = spill_movable_bytes(tier, engine != NULL ? engine : &shard->engine);
-    tier->spill.searched_ms = 0;
+    const struct engine *engine = is_for_load ? spill_choose_engine(tier) : NULL;
+    limit->store.unreachable_bytes = spill_movable_bytes(engine, engine != NULL ? NULL : limit);
+    limit->store.searched_ms = 0;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Shard %u finds no value that can move to flash now. Until it does, maxmemory-policy applies",
                shard->index);
 }
 
 void tier_spill__tick(struct tier *tier) {
-    tier->spill.refused_count = 0;
+    tier->spill.has_given_up = false;
     tier_encoder_deinit(&tier->spill.encoder);
-    spill_limit_search(tier);
-    if (tier->spill.unreachable_bytes != 0 && !tier->is_paused && !spill_is_loading(tier)) { /* I2 */
-        struct evict_pool pool = {0};
-        tier->spill.unreachable_bytes =
-            MIN_OF(tier->spill.unreachable_bytes, spill_movable_bytes(tier, &tier->shard->engine));
-        if (ranking_pop_movable(tier->shard, &tier->shard->engine, &pool).entry != NULL)
-            spill_note_found(tier);
-        evict_pool_deinit(&pool);
+    MEMORY_LIMITS_FOR_EACH (limit, tier->shard) {
+        limit->store.refused_count = 0;
+        spill_limit_search(tier, limit);
+        tier->spill.has_given_up |= limit->store.unreachable_bytes != 0;
+        if (limit->store.unreachable_bytes == 0 || tier->is_paused || spill_is_loading(tier))
+            continue;
+        limit->store.unreachable_bytes =
+            MIN_OF(limit->store.unreachable_bytes, spill_movable_bytes(&tier->shard->engine, limit)); /* I2 */
+        if (ranking_finds_movable(limit))
+            spill_note_found(limit);
     }
 }
 
@@ -465,7 +527,8 @@ void tier_spill__note_unplanned(struct tier *tier, const struct keyspace *ks, co
 static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
     struct shard *shard = tier->shard;
     struct evict_victim victim = spill_find_noted(&shard->engine, key);
-    if (victim.entry == NULL || spill_verdict(tier) > SPILL_WAIT || tier_write__is_over_limit(tier) ||
+    if (victim.entry == NULL || spill_verdict(tier, memory_limits_of(shard, victim.db)) > SPILL_WAIT ||
+        tier_write__is_over_limit(tier) ||
         (key_locks_has_queue(&shard->locks, key.hash) &&
          !key_locks_is_held_by(&shard->locks, key.hash, shard->run->holder)))
         return;
@@ -525,8 +588,8 @@ ATTR_NOINLINE void tier_spill__changed(struct tier *tier) {
     struct tier_changed_key *keys = tier->spill.changed.items;
     if (tier->shard->run->request != NULL || tier->engines.count > 1)
         return;
-    for (size_t i = tier->spill.changed.count;
-         i-- > 0 && tier->spill.changed.count - i <= RETRIES_MAX && spill_verdict(tier) == SPILL_WRITE;)
+    for (size_t i = tier->spill.changed.count; i-- > 0 && tier->spill.changed.count - i <= RETRIES_MAX &&
+                                               spill_verdict(tier, tier->shard->eviction) == SPILL_WRITE;)
         if (spill_changed_key(tier, keys[i]))
             keys[i] = keys[--tier->spill.changed.count];
 }

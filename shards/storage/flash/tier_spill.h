@@ -7,7 +7,7 @@
 
 extern const struct ranking_store tier_spill__store;
 
-/* Keeps values moving while memory is over the limit, and holds back writes while the disk is behind. Once per event
+/* Keeps values moving while memory is over a limit, and holds back writes while the disk is behind. Once per event
  * loop iteration. */
 void tier_spill__run(struct tier *tier);
 
@@ -23,6 +23,9 @@ bool tier_spill__needs_owner(struct tier *tier);
 
 /* Gives up a search for values to move that has held writes for too long, and tries again after that. */
 void tier_spill__tick(struct tier *tier);
+
+/* True if evictions can make room in a full file for a value of this database. */
+bool tier_spill__can_make_room(struct tier *tier, int db);
 
 /* True if loading must pause until more values have left RAM. */
 bool tier_spill__is_behind_load(struct tier *tier);

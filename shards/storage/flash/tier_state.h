@@ -103,12 +103,10 @@ struct tier {
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
-        unsigned refused_count;     /* victims in a row that could not move */
-        int64_t refused_live_bytes; /* of the file, at the last such victim */
-        int64_t searched_ms;        /* how long writes have waited for a search since one found a victim */
-        size_t unreachable_bytes;   /* movable bytes that the search has given up on */
-        size_t loaded_keys;         /* at the last tier_spill__load_needs_turn */
-        int64_t loose_bytes;        /* the lowest spill_loose_bytes since loaded_keys changed */
+        struct eviction *borrower; /* the last result of spill_find_borrower */
+        bool has_given_up;         /* on some limit's values, so the next tick must try again */
+        size_t loaded_keys;        /* at the last tier_spill__load_needs_turn */
+        int64_t loose_bytes;       /* the lowest spill_loose_bytes since loaded_keys changed */
         unsigned published_verdict;
         int64_t progress_ns;           /* when spill_admit_promoted last saw progress */
         struct mem_exemption promoted; /* values that writes have promoted, and that do not count yet */

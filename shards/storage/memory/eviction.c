@@ -482,8 +482,8 @@ bool eviction_has_headroom(struct eviction *eviction, uint64_t bytes) {
 }
 
 bool eviction_must_keep_values(const struct eviction *eviction) {
-    return ranking_store(eviction) != NULL &&
-           (eviction->shard->run->request != NULL || eviction->is_unblocking);
+    const struct shard *shard = eviction->shard;
+    return ranking_store(eviction) != NULL && (shard->run->request != NULL || shard->eviction->is_unblocking);
 }
 
 /* True if the other shards could not make enough room even by evicting everything. */

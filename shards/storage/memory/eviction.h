@@ -69,7 +69,14 @@ struct eviction {
     struct keyspace_totals totals;        /* for a database: see eviction_totals */
     struct eviction_idle_clock idle_clock;
     struct memory_reclaim reclaim;
-    struct ranking *ranking; /* NULL without a cold store and without compression */
+    struct ranking *ranking;        /* NULL without a cold store and without compression */
+    struct {                        /* belongs to the cold store */
+        size_t staying_bytes;       /* the RAM of the movable values that should stay while they are used */
+        size_t unreachable_bytes;   /* movable bytes that the search for a victim has given up on */
+        int64_t searched_ms;        /* how long writes have waited for a search since one found a victim */
+        unsigned refused_count;     /* victims in a row that could not move */
+        int64_t refused_live_bytes; /* of the store, at the last such victim */
+    } store;
     /* During a global transaction; see I1 of held_usage.c. */
     struct held_usage recorded_usage, stopped_usage;
 };
@@ -87,7 +94,7 @@ struct eviction_shared {
     /* The lowest total seen since the limit was reached or changed; 0: not full. Only a hint. */
     atomic_uint_fast64_t full_bytes;
     atomic_uint offer_period; /* in which the sleeping shards were last asked for new offers. Only a hint. */
-    alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_COLD]; /* I4 of ranking.c */
+    alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_CLASS_COUNT]; /* I4 of ranking.c */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
     alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
     alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas merge_lock;

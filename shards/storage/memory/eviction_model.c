@@ -47,7 +47,7 @@ static uint32_t model_advance_clock(struct eviction *eviction) {
     if (bytes > eviction->slack_bytes) {
         uint64_t capacity = MAX_OF(eviction_capacity_bytes(eviction), (uint64_t)MODEL_CAPACITY_BYTES_MIN);
         if (ranking_store(eviction) != NULL)
-            capacity += ranking_store(eviction)->capacity_bytes(eviction->shard);
+            capacity += MAX_OF(ranking_store_share(eviction), ranking_stored_bytes(eviction));
         double fills = bytes < capacity ? (double)bytes / (double)capacity : 1;
         atomic_fetch_add_explicit(clock,
                                   (uint64_t)(fills * HIT_MODEL_TICKS_PER_FILL * (1 << MODEL_FRACTION_BITS)),

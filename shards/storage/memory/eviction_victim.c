@@ -27,6 +27,7 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/eviction_model.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/ranking.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX
@@ -285,12 +286,12 @@ static void victim_remove_at_end(struct eviction *eviction, const struct evict_v
 }
 
 bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *victim) {
-    if (databases_own_limit(&shard->engine, victim->db) != 0 || !eviction_victim_may_evict(shard->eviction) ||
-        !evict_is_eligible(victim->entry, &shard->engine.evict) ||
+    struct eviction *eviction = memory_limits_of(shard, victim->db);
+    if (!eviction_victim_may_evict(eviction) || !evict_is_eligible(victim->entry, eviction->rules) ||
         (!key_locks_is_empty(&shard->locks) && victim_is_locked(shard, victim->hash)) ||
         hidden_slots_has_entry(&shard->engine, victim->entry))
         return false;
-    victim_remove_at_end(shard->eviction, victim);
+    victim_remove_at_end(eviction, victim);
     return true;
 }
 

@@ -20,7 +20,7 @@ bool eviction_victim_may_evict(const struct eviction *eviction);
 /* True if some shard has values to move before any key is evicted (ranking.h). */
 bool eviction_victim_is_spill_offered(const struct eviction *eviction);
 
-/* Evicts a key that the caller has chosen, if maxmemory-policy covers it and allows that now. Its score is ignored. */
+/* Evicts a key that the caller has chosen, if the policy of its database allows that now. Its score is ignored. */
 bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *victim) ATTR_MUST_USE;
 
 /* The keys that the shard may evict now. */

@@ -14,15 +14,12 @@
  *   - Deleted data stops counting at once, even if it is freed later. A single request above the limit is refused.
  *   - A full database can move keys out with MOVE, but refuses COPY like any write.
  *   - After SWAPDB or a load, a database that is too large is treated as if its limit had been lowered. Counters and
- *     policies stay with the numbers. Compressed values load plain as far as maxmemory allows, so the usage can be
- *     far above the limit for a few seconds. A full sync cannot use reserved memory.
+ *     policies stay with the numbers. A full sync cannot use reserved memory.
  *   - In a script or transaction, each write is checked against the database that it goes to, and a script with a
  *     shebang also against the one in which it begins. These writes, like MOVE, do not wait for that database to
  *     evict.
- *   - Values move to flash only during a load, or if the server has nothing else to move or evict. They then count
- *     at the size of their records, so the usage can rise when they return.
  *
- * A database's limit needs no maxmemory. Dictionaries, the definitions of indexes and the limit's own state count
+ * A limit needs maxmemory only for flash. Dictionaries, the definitions of indexes and the limit's own state count
  * only towards maxmemory. Writes from another database get OOM once they have taken this one a quarter above its
  * limit. An overrun (memory_limits.h) takes large buffers of clients, many blessed keys, or data that was there
  * before a limit was set or lowered.
@@ -35,8 +32,7 @@
  *       shards have the old maxmemory. So a reservation falls with the first shard, but rises only after the last.
  *
  * A database's bytes are its keyspace's own sum, so an error there could break its limit, but not maxmemory. A lent key
- * counts with the size at which it left. A value on flash counts with its stub and its record, less their headers and
- * the second copy of the key, so a move never raises the usage. Defragmentation aims at the sum of the limits plus what
+ * counts with the size at which it left. Defragmentation aims at the sum of the limits plus what
  * the rest of the server uses, unless that rest is the larger part: one small limit must not start urgent passes over a
  * large database that has none.
  *
@@ -44,16 +40,14 @@
  * again. A limit takes a few KB on each shard, and more under allkeys-auto.
  *
  * A write to a limited database does not wait for maxmemory. If the limits add up to all of it, the server thus exceeds
- * it by its overhead, instead of refusing work that fits its limit. Since a move to flash never raises a database's
- * usage, other databases cannot cause an eviction there by forcing one.
+ * it by its overhead, instead of refusing work that fits its limit.
  *
  * A limited database borrows no memory from another. Leaving the limit off one cache has most of the gain of such
  * borrowing.
  *
  * A replica counts towards a database's limit, but enforces it only once it is promoted, or under
  * `replica-ignore-maxmemory no`. As a full sync cannot use reserved memory, a replica may compress values or move them
- * to flash although they would fit into RAM. Compressible values count for less on flash, so a database that fills up
- * meanwhile can be above its limit after a restart, and then evicts or refuses writes. */
+ * to flash although they would fit into RAM. */
 #include "shards/storage/memory/memory_limits.h"
 
 #include "core/base/mem.h"
@@ -141,7 +135,7 @@ static struct eviction *limits_open(struct shard *shard, int db) {
         eviction->db = db;
     }
     eviction->is_new = true;
-    ranking_copy_compressor(eviction, shard->eviction);
+    ranking_copy_steps(eviction, shard->eviction);
     return eviction;
 }
 
@@ -176,6 +170,12 @@ uint64_t memory_limits_resident_bytes(const struct shard *shard) {
     return ceiling != 0 && (maxmemory == 0 || ceiling < maxmemory) ? ceiling : maxmemory;
 }
 
+double memory_limits_fraction(const struct eviction *eviction) {
+    uint64_t all = eviction->shard->eviction->limit_bytes, dbs = eviction->shard->limits->sum_bytes;
+    uint64_t bytes = eviction_is_of_server(eviction) ? all - MIN_OF(dbs, all) : eviction->limit_bytes;
+    return all != 0 ? (double)bytes / (double)MAX_OF(all, dbs) : 0;
+}
+
 void memory_limits_reserve(struct shard *shard) {
     MEMORY_LIMITS_FOR_EACH (eviction, shard)
         if (!eviction_is_of_server(eviction))
@@ -192,6 +192,7 @@ static void limits_configure_dbs(struct shard *shard) {
         limits->db_end = engine->databases->count;
     }
     limits->all.count = 1;
+    limits->sum_bytes = 0;
     for (int db = 0; db < limits->db_end; db++) {
         struct eviction *eviction = limits->by_db[db];
         uint64_t bytes = databases_own_limit(engine, db);
@@ -207,6 +208,7 @@ static void limits_configure_dbs(struct shard *shard) {
             atomic_load(&eviction->shared->reserved_limit) > (int64_t)bytes) /* I3 */
             eviction_reserve(eviction, limits_is_reserving(shard) ? bytes : 0);
         DYNARRAY_PUSH(&limits->all, eviction);
+        limits->sum_bytes += bytes;
         eviction_configure(eviction, bytes);
         limits->pending_dbs |= keyspace_db_bit(db);
     }
@@ -243,22 +245,32 @@ static inline uint64_t limits_take_changes(struct shard *shard) {
     return shard->limits->pending_dbs |= changed;
 }
 
-/* Calls `visit` for each limited database that has its bit in `dbs`. */
-static inline void limits_visit(struct shard *shard, uint64_t dbs, void (*visit)(struct eviction *eviction)) {
+/* Calls `visit` for each limited database that has its bit in `dbs`. Returns the bits of those for which it is true. */
+static inline uint64_t limits_visit(struct shard *shard, uint64_t dbs,
+                                    bool (*visit)(struct eviction *eviction)) {
     const struct memory_limits *limits = shard->limits;
+    uint64_t result = 0;
     for (; dbs != 0; dbs &= dbs - 1)
         for (int db = __builtin_ctzll(dbs); db < limits->db_end; db += KEYSPACE_DB_BITS)
-            if (limits->by_db[db] != shard->eviction)
-                visit(limits->by_db[db]);
+            if (limits->by_db[db] != shard->eviction && visit(limits->by_db[db]))
+                result |= keyspace_db_bit(db);
+    return result;
 }
 
-static void limits_publish_db(struct eviction *eviction) {
+bool memory_limits_ask_pending(struct shard *shard, bool (*ask)(struct eviction *eviction)) {
+    uint64_t dbs = shard->limits->pending_dbs | shard->engine.databases->limited.changed_dbs;
+    bool is_any = ask(shard->eviction);
+    return limits_visit(shard, dbs, ask) != 0 || is_any;
+}
+
+static bool limits_publish_db(struct eviction *eviction) {
     eviction_publish_change(eviction);
+    return false;
 }
 
 ATTR_NOINLINE static void limits_publish_changed_dbs(struct shard *shard) {
     uint64_t dbs = limits_take_changes(shard);
-    limits_visit(shard, dbs, limits_publish_db);
+    (void)limits_visit(shard, dbs, limits_publish_db);
     if (dbs != 0)
         shard->limits->due_ms = DUE_NOW;
     eviction_publish_change(shard->eviction);
@@ -284,23 +296,25 @@ void memory_limits_publish(struct shard *shard) {
         eviction_publish(eviction);
 }
 
-/* A database stays pending while its run is under way, and while locks hide all of its victims. */
-static void limits_review(struct eviction *eviction) {
+/* Returns true if the database stays pending: while its run is under way, while locks hide all of its victims, and
+ * while it must move values. */
+static bool limits_review(struct eviction *eviction) {
     eviction_publish_change(eviction);
     memory_reclaim_continue(eviction);
     if (!eviction->shard->is_cron_paused)
         eviction_enforce(eviction);
     bool is_hidden =
         eviction->is_evictable && atomic_load_explicit(&eviction->offer.score, memory_order_relaxed) == 0;
-    if ((is_hidden && eviction_is_allowed(eviction) && !eviction_is_ignored(eviction->shard)) ||
-        (eviction->reclaim.state != RECLAIM_IDLE && eviction->reclaim.state != RECLAIM_STUCK))
-        eviction->shard->limits->pending_dbs |= keyspace_db_bit(eviction->db);
+    return (is_hidden && eviction_is_allowed(eviction) && !eviction_is_ignored(eviction->shard)) ||
+           (eviction->reclaim.state != RECLAIM_IDLE && eviction->reclaim.state != RECLAIM_STUCK) ||
+           (ranking_store(eviction) != NULL && !eviction_fits(eviction, 0) && ranking_can_move(eviction));
 }
 
 ATTR_NOINLINE static void limits_run_dbs(struct shard *shard) {
     uint64_t dbs = limits_take_changes(shard);
     shard->limits->pending_dbs = 0;
-    limits_visit(shard, dbs, limits_review);
+    uint64_t staying = limits_visit(shard, dbs, limits_review);
+    shard->limits->pending_dbs |= staying;
     if (dbs != 0)
         shard->limits->due_ms = DUE_NOW;
 }
@@ -354,10 +368,6 @@ static bool limits_is_overrun(const struct shard *shard) {
     return eviction_has_limit(shard->eviction) && !eviction_is_possible(shard->eviction) &&
            limits_is_far_over(shard, eviction_published_bytes(shard->server)) &&
            limits_is_far_over(shard, eviction_lasting_bytes(shard));
-}
-
-bool memory_limits_may_take_ram(const struct shard *shard) {
-    return !limits_is_reserving(shard) || limits_is_far_over(shard, eviction_published_bytes(shard->server));
 }
 
 /* For a write to a limited database: makes the other databases give back what it needs. Returns false in an overrun. */

@@ -1,8 +1,8 @@
 /* memory_limits.h: all memory limits of a shard, and how they work together.
  *
- *   limit           counts                                 evicts and compresses      refuses
- *   db-maxmemory    the data of one *limited* database     that database's keys       writes to that database
- *   maxmemory       all memory of the server               the other databases' keys  writes to the other databases
+ *   limit           counts                                 evicts, compresses, spills  refuses
+ *   db-maxmemory    the RAM of one *limited* database      that database's keys        writes to that database
+ *   maxmemory       all memory of the server               the other databases' keys   writes to the other databases
  *
  * eviction.h enforces each limit in the same way. Two rules connect them:
  *
@@ -25,6 +25,7 @@ struct memory_limits {
     struct eviction **by_db;                /* shard->eviction for a database without a limit */
     struct DYNARRAY(struct eviction *) all; /* shard->eviction, and then those of the limited databases */
     uint64_t pending_dbs; /* keyspace_db_bit of the limited databases that memory_limits_run must look at */
+    uint64_t sum_bytes;   /* of the limits of the databases */
     int64_t due_ms;       /* when the limited databases need a tick */
 };
 
@@ -90,9 +91,11 @@ bool memory_limits_has_full_db(struct shard *shard);
  * small limit does not set the pace for a large server. */
 uint64_t memory_limits_resident_bytes(const struct shard *shard);
 
-/* True if maxmemory may move the values of limited databases to a cold store. Their RAM is reserved like their free
- * memory, unless the server is as far above maxmemory as in an overrun. */
-bool memory_limits_may_take_ram(const struct shard *shard);
+/* Calls `ask` for maxmemory, and for the databases that have changed or have values to move. True if any call is. */
+bool memory_limits_ask_pending(struct shard *shard, bool (*ask)(struct eviction *eviction));
+
+/* The fraction of maxmemory that is a limit's own: a database's limit, or what those leave. 0 without maxmemory. */
+double memory_limits_fraction(const struct eviction *eviction);
 
 /* The limit that decides on the writes to a database: its own, or else maxmemory. Never NULL. */
 static inline struct eviction *memory_limits_of(const struct shard *shard, int db) {

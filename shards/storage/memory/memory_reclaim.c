@@ -34,6 +34,7 @@
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/ranking.h"
 
 enum {
     RECLAIM_KEYS_MIN = 16,      /* budget at tenacity 0 */
@@ -139,6 +140,9 @@ static void reclaim_advance(struct eviction *eviction, struct memory_reclaim_run
             shard_send(shard, run->choice.shard, &run->message);
             return;
         }
+        /* The shards that no longer offer a move may have freed enough since the total was read. */
+        if (ranking_store(eviction) != NULL)
+            eviction_publish(eviction);
         reclaim_evict(eviction, run);
     }
     run->message.run = reclaim_on_return;

@@ -22,12 +22,10 @@
  *   I3  Movable values claim their share only while other data takes half of the RAM. Otherwise buffers that fill the
  *       RAM for a moment would cause evictions. Those that should stay come on top of the share, or a large collection
  *       that is in constant use would move after each command.
- *   I4  eviction_shared.class_bytes is the sum of the shards' published_bytes. It is a hint, and orders nothing.
+ *   I4  eviction_shared.class_bytes is the sum of the shards' published_bytes. It is a hint, and orders nothing. In
+ *       the place of KEYSPACE_COLD, it has the bytes of all values in the store.
  *   I5  Compressible values win their share only from new writes. While a shard owes bytes, as for promotions or after
  *       a load, it compresses within the share too.
- *   I6  A limit ranks only the entries that it may evict. But when maxmemory must keep its keys, and has none of its
- *       own values left to move, it takes those of the limited databases, with the lowest rank, unless their RAM is
- *       reserved. A load always may.
  *
  * The price of a hit grows with the size of the value, so one of 5 MB is evicted 17 times sooner than one of 1 KB, and
  * not 5,000 times. */
@@ -35,7 +33,9 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/config_db_limits.h"
 #include "core/config/sections/compression.h"
+#include "core/config/sections/memory.h"
 #include "core/exec/cold.h"
 #include "core/exec/databases.h"
 #include "shards/request/waiting/busy.h"
@@ -63,10 +63,10 @@ struct ranking {
     const struct ranking_store *store; /* may be NULL */
     ranking_compress_fn *compress;     /* may be NULL */
     struct evict_pool pools[KEYSPACE_CLASS_COUNT];
-    int64_t published_bytes[KEYSPACE_COLD];     /* of the classes that are in RAM (I4) */
-    bool is_within_share[KEYSPACE_CLASS_COUNT]; /* as of the last ranking_publish */
-    uint64_t compressible_bytes;                /* of all shards, likewise */
-    size_t owed_bytes;                          /* I5 */
+    int64_t published_bytes[KEYSPACE_CLASS_COUNT]; /* I4 */
+    bool is_within_share[KEYSPACE_CLASS_COUNT];    /* as of the last ranking_publish */
+    uint64_t compressible_bytes;                   /* of all shards, likewise */
+    size_t owed_bytes;                             /* I5 */
 };
 
 static struct ranking *ranking_open(struct eviction *eviction) {
@@ -76,7 +76,8 @@ static struct ranking *ranking_open(struct eviction *eviction) {
 }
 
 void ranking_set_store(struct shard *shard, const struct ranking_store *store) {
-    ranking_open(shard->eviction)->store = store;
+    MEMORY_LIMITS_FOR_EACH (eviction, shard)
+        ranking_open(eviction)->store = store;
 }
 
 void ranking_set_compressor(struct eviction *eviction, ranking_compress_fn *compress) {
@@ -85,7 +86,8 @@ void ranking_set_compressor(struct eviction *eviction, ranking_compress_fn *comp
         ranking_close(eviction);
 }
 
-void ranking_copy_compressor(struct eviction *eviction, const struct eviction *from) {
+void ranking_copy_steps(struct eviction *eviction, const struct eviction *from) {
+    ranking_open(eviction)->store = ranking_store(from);
     ranking_set_compressor(eviction, from->ranking != NULL ? from->ranking->compress : NULL);
 }
 
@@ -93,9 +95,8 @@ void ranking_close(struct eviction *eviction) {
     struct ranking *ranking = eviction->ranking;
     for (unsigned i = 0; ranking != NULL && i < KEYSPACE_CLASS_COUNT; i++) {
         evict_pool_deinit(&ranking->pools[i]);
-        if (i < KEYSPACE_COLD) /* I4 */
-            atomic_fetch_sub_explicit(&eviction->shared->class_bytes[i], ranking->published_bytes[i],
-                                      memory_order_relaxed);
+        atomic_fetch_sub_explicit(&eviction->shared->class_bytes[i], ranking->published_bytes[i],
+                                  memory_order_relaxed); /* I4 */
     }
     mem_free(ranking);
     eviction->ranking = NULL;
@@ -124,10 +125,13 @@ void ranking_forgive(struct eviction *eviction) {
 /* Returns the bytes of a class on all shards. */
 static int64_t publish_class(struct eviction *eviction, enum keyspace_class class) {
     struct ranking *ranking = eviction->ranking;
-    struct keyspace_amount own = eviction_totals(eviction)->classes[class];
+    const struct keyspace_totals *totals = eviction_totals(eviction);
+    struct keyspace_amount own = class == KEYSPACE_COLD
+                                     ? (struct keyspace_amount){.bytes = totals->flash_bytes}
+                                     : totals->classes[class];
     _Atomic int64_t *sum = &eviction->shared->class_bytes[class];
     if (class == KEYSPACE_MOVABLE) /* I3 */
-        own.bytes -= MIN_OF(own.bytes, ranking->store->staying_bytes(eviction->shard));
+        own.bytes -= MIN_OF(own.bytes, eviction->store.staying_bytes);
     int64_t change = (int64_t)(own.bytes + own.count * SLOT_BYTES) - ranking->published_bytes[class];
     int64_t bytes = atomic_load_explicit(sum, memory_order_relaxed) + change;
     if ((uint64_t)llabs(change) > eviction->slack_bytes) {
@@ -148,6 +152,7 @@ void ranking_publish(struct eviction *eviction) {
         return;
     int64_t movable = publish_class(eviction, KEYSPACE_MOVABLE),
             fixed = publish_class(eviction, KEYSPACE_FIXED);
+    (void)publish_class(eviction, KEYSPACE_COLD);
     int64_t others = publish_class(eviction, KEYSPACE_PLAIN) + fixed;
     ranking->is_within_share[KEYSPACE_FIXED] = fixed < ram / FIXED_SHARE_DIVISOR;
     ranking->is_within_share[KEYSPACE_MOVABLE] = movable + compressible < share && others > ram / 2; /* I3 */
@@ -159,6 +164,16 @@ uint64_t ranking_compressible_bytes(const struct eviction *eviction) {
     return eviction->ranking->compressible_bytes;
 }
 
+uint64_t ranking_store_share(const struct eviction *eviction) {
+    uint64_t capacity = eviction->ranking->store->capacity_bytes(eviction->shard);
+    return (uint64_t)((double)capacity * memory_limits_fraction(eviction));
+}
+
+uint64_t ranking_stored_bytes(const struct eviction *eviction) {
+    int64_t bytes = atomic_load_explicit(&eviction->shared->class_bytes[KEYSPACE_COLD], memory_order_relaxed);
+    return (uint64_t)MAX_OF(bytes, 0);
+}
+
 /* ---- ranks ---- */
 
 enum shortage { SHORT_OF_PLAIN_RAM, SHORT_OF_VALUE_RAM, SHORT_OF_KEY_RAM, SHORT_OF_STORE };
@@ -167,7 +182,7 @@ enum shortage { SHORT_OF_PLAIN_RAM, SHORT_OF_VALUE_RAM, SHORT_OF_KEY_RAM, SHORT_
 struct search {
     struct evict_source source;
     struct evict_rules rules;
-    struct shard *shard;
+    struct eviction *eviction;
     const struct engine *engine;
     enum shortage shortage;
 };
@@ -193,11 +208,11 @@ static double gain_of_compressing(const struct entry *e) {
 }
 
 static double search_gain(const struct search *search, int db, const struct entry *e) {
-    const struct ranking *ranking = search->shard->eviction->ranking;
+    const struct ranking *ranking = search->eviction->ranking;
     if (search->shortage == SHORT_OF_PLAIN_RAM)
         return gain_of_compressing(e);
     if (search->shortage == SHORT_OF_VALUE_RAM)
-        return ranking->store->gain(search->shard, search->engine, db, e);
+        return ranking->store->gain(search->eviction->shard, search->engine, db, e);
     enum keyspace_class class = keyspace_tier_class(&search->engine->tier->keyspace, e);
     bool is_within_share = ranking->is_within_share[class];
     if (search->shortage == SHORT_OF_STORE && (class != KEYSPACE_FIXED || is_within_share))
@@ -220,13 +235,6 @@ static struct evict_rules rules_for_values(const struct evict_rules *of_keys) {
     return rules;
 }
 
-/* Like search_rank, among databases with different policies. */
-static uint64_t search_rank_by_database(const struct evict_source *source, int db, const struct entry *e) {
-    const struct search *search = (const struct search *)source;
-    struct evict_rules rules = rules_for_values(databases_rules(search->engine, db));
-    return rank_of(e, &rules, search_gain(search, db, e));
-}
-
 /* ---- searching ---- */
 
 /* A move has no effect to order, so the shard lock does not matter. A task may point into a locked key's value, so the
@@ -245,48 +253,88 @@ static bool compression_is_locked(const void *shard, uint64_t hash) {
     return ranking_is_in_use(shard, hash);
 }
 
-/* Finds the best value that the limit covers. `engine` is the shard's or, for maxmemory, one that it is loading. With
- * `takes_any`, the result may be a value of a limited database instead (I6). */
-static struct evict_victim peek_value(struct eviction *eviction, struct engine *engine,
-                                      struct evict_pool *pool, enum shortage shortage, bool takes_any) {
-    bool is_plain = shortage == SHORT_OF_PLAIN_RAM;
-    struct search search = {.source = eviction_victim_source(eviction),
-                            .shard = eviction->shard,
-                            .engine = engine,
-                            .shortage = shortage};
-    struct evict_source *source = &search.source;
-    if (engine != &eviction->shard->engine)
-        *source = (struct evict_source){.dbs = engine->dbs,
-                                        .db_count = engine->db_end,
-                                        .group = &engine->databases->unlimited,
-                                        .totals = &engine->databases->unlimited,
-                                        .rules = &engine->evict,
-                                        .rng = &engine->rng,
-                                        .ctx = eviction->shard};
-    search.rules = rules_for_values(source->rules);
-    source->rules = &search.rules;
+/* Finds the best value among the keys of search->source. */
+static struct evict_victim search_value(struct search *search, struct evict_pool *pool) {
+    bool is_plain = search->shortage == SHORT_OF_PLAIN_RAM;
+    struct evict_source *source = &search->source;
+    search->rules = rules_for_values(source->rules);
+    source->rules = &search->rules;
     source->is_locked = is_plain ? compression_is_locked : move_is_locked;
     source->score = search_rank;
     source->class = is_plain ? KEYSPACE_COMPRESSIBLE : KEYSPACE_MOVABLE;
     source->skipped_slots = NULL;
-    bool has_others = takes_any && engine->databases->limited.classes[source->class].count != 0;
-    struct evict_victim victim = {0};
-    if (!has_others || source->totals->classes[source->class].count != 0)
-        victim = evict_pool_peek(pool, source);
-    if (victim.entry != NULL || !has_others)
-        return victim;
-    source->group = source->totals = &engine->databases->limited;
-    source->score = search_rank_by_database;
-    victim = evict_pool_peek(pool, source);
-    victim.score = MIN_OF(victim.score, 1);
-    return victim;
+    return evict_pool_peek(pool, source);
+}
+
+static struct evict_victim peek_value(struct eviction *eviction, enum keyspace_class class,
+                                      enum shortage shortage) {
+    struct search search = {.source = eviction_victim_source(eviction),
+                            .eviction = eviction,
+                            .engine = &eviction->shard->engine,
+                            .shortage = shortage};
+    return search_value(&search, &eviction->ranking->pools[class]);
+}
+
+bool ranking_finds_movable(struct eviction *eviction) {
+    return peek_value(eviction, KEYSPACE_MOVABLE, SHORT_OF_VALUE_RAM).entry != NULL;
+}
+
+/* Among the limited databases with values of this class, the one that is fullest, judged by this shard's part. Returns
+ * EVICTION_SERVER instead if that is within its limit, and the databases without a limit have such values. */
+static int fullest_db(const struct engine *engine, enum keyspace_class class, double *fill_out) {
+    const struct config_db_limits *limits = &config_memory(engine->config)->db_maxmemory;
+    *fill_out = engine->databases->unlimited.classes[class].count != 0 ? 1 : 0;
+    int result = EVICTION_SERVER;
+    for (const struct config_db_limit *limit = limits->items; limit != limits->items + limits->count;
+         limit++) {
+        const struct keyspace *ks = limit->db < engine->db_end ? engine->dbs[limit->db] : NULL;
+        struct keyspace_totals totals;
+        if (ks == NULL)
+            continue;
+        keyspace_own_totals(ks, &totals);
+        double fill =
+            (double)databases_used_bytes(engine, limit->db) * engine->shard_count / (double)limit->bytes;
+        if (totals.classes[class].count != 0 && fill > *fill_out) {
+            *fill_out = fill;
+            result = limit->db;
+        }
+    }
+    return result;
+}
+
+double ranking_compressible_fill(const struct engine *engine) {
+    double fill;
+    (void)fullest_db(engine, KEYSPACE_COMPRESSIBLE, &fill);
+    return fill;
 }
 
 static struct evict_victim pop_value(struct shard *shard, struct engine *engine, struct evict_pool *pool,
                                      enum shortage shortage) {
-    struct evict_victim victim = peek_value(shard->eviction, engine, pool, shortage, true);
+    double fill;
+    int db =
+        fullest_db(engine, shortage == SHORT_OF_PLAIN_RAM ? KEYSPACE_COMPRESSIBLE : KEYSPACE_MOVABLE, &fill);
+    struct search search = {.source = {.dbs = engine->dbs,
+                                       .db_count = engine->db_end,
+                                       .group = &engine->databases->unlimited,
+                                       .totals = &engine->databases->unlimited,
+                                       .rules = &engine->evict,
+                                       .rng = &engine->rng,
+                                       .ctx = shard},
+                            .eviction = shard->eviction,
+                            .engine = engine,
+                            .shortage = shortage};
+    struct keyspace_totals totals;
+    if (db != EVICTION_SERVER) {
+        keyspace_own_totals(engine->dbs[db], &totals);
+        search.source.first_db = db;
+        search.source.db_count = db + 1;
+        search.source.group = databases_group(engine, db);
+        search.source.totals = &totals;
+        search.source.rules = databases_rules(engine, db);
+    }
+    struct evict_victim victim = search_value(&search, pool);
     if (victim.entry != NULL)
-        evict_pool_pop(pool, &engine->evict);
+        evict_pool_pop(pool, &search.rules);
     return victim;
 }
 
@@ -300,8 +348,7 @@ struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engi
 }
 
 bool ranking_can_move(struct eviction *eviction) {
-    return ranking_store(eviction) != NULL &&
-           ranking_store(eviction)->state(eviction->shard) <= RANKING_STORE_BUSY;
+    return ranking_store(eviction) != NULL && ranking_store(eviction)->state(eviction) <= RANKING_STORE_BUSY;
 }
 
 static bool can_compress(struct eviction *eviction) {
@@ -323,10 +370,9 @@ static bool must_compress(struct eviction *eviction, const struct evict_source *
 }
 
 static bool must_move(struct eviction *eviction, const struct evict_source *keys) {
-    return ranking_can_move(eviction) &&
-           (!eviction->ranking->is_within_share[KEYSPACE_MOVABLE] || keys == NULL ||
-            evict_pool_eligible(keys) == 0 ||
-            ranking_store(eviction)->state(eviction->shard) == RANKING_STORE_MOVING);
+    return ranking_can_move(eviction) && (!eviction->ranking->is_within_share[KEYSPACE_MOVABLE] ||
+                                          keys == NULL || evict_pool_eligible(keys) == 0 ||
+                                          ranking_store(eviction)->state(eviction) == RANKING_STORE_MOVING);
 }
 
 bool ranking_must_keep_keys(struct eviction *eviction, const struct evict_source *keys) {
@@ -335,7 +381,7 @@ bool ranking_must_keep_keys(struct eviction *eviction, const struct evict_source
 
 /* Replaces *best if the search finds an entry of this class with a higher rank. */
 static void search_compare(struct search *search, enum keyspace_class class, struct ranking_choice *best) {
-    struct evict_pool *pool = &search->shard->eviction->ranking->pools[class];
+    struct evict_pool *pool = &search->eviction->ranking->pools[class];
     search->source.class = class;
     struct evict_victim victim = evict_pool_peek(pool, &search->source);
     if (victim.score > best->victim.score)
@@ -352,21 +398,19 @@ static enum ranking_step step_of(const struct engine *engine, const struct entry
 }
 
 static struct ranking_choice peek_with_store(struct eviction *eviction, const struct evict_source *keys) {
-    struct shard *shard = eviction->shard;
     struct ranking *ranking = eviction->ranking;
-    struct engine *engine = &shard->engine;
-    enum ranking_store_state state = ranking->store->state(shard);
+    struct engine *engine = &eviction->shard->engine;
+    enum ranking_store_state state = ranking->store->state(eviction);
     bool is_move_due = must_move(eviction, keys);
     struct ranking_choice best = {.pool = &ranking->pools[KEYSPACE_MOVABLE], .step = RANKING_MOVE};
     if (state == RANKING_STORE_READY)
         best.victim =
-            peek_value(eviction, engine, best.pool, is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM,
-                       is_move_due && memory_limits_may_take_ram(shard));
+            peek_value(eviction, KEYSPACE_MOVABLE, is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM);
     best.victim.score += is_move_due ? RANKING_BEFORE_EVICTIONS : 0;
     if (is_move_due || keys == NULL)
         return best;
     struct search search = {.source = *keys,
-                            .shard = shard,
+                            .eviction = eviction,
                             .engine = engine,
                             .shortage = state == RANKING_STORE_FULL ? SHORT_OF_STORE : SHORT_OF_KEY_RAM};
     search.source.score = search_rank;
@@ -383,8 +427,7 @@ struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict
     struct ranking_choice best = {.pool = &eviction->ranking->pools[KEYSPACE_COMPRESSIBLE],
                                   .step = RANKING_COMPRESS};
     if (must_compress(eviction, keys) &&
-        (best.victim = peek_value(eviction, &eviction->shard->engine, best.pool, SHORT_OF_PLAIN_RAM, false))
-                .entry != NULL) {
+        (best.victim = peek_value(eviction, KEYSPACE_COMPRESSIBLE, SHORT_OF_PLAIN_RAM)).entry != NULL) {
         best.victim.score += RANKING_BEFORE_EVICTIONS;
         return best;
     }
@@ -399,7 +442,7 @@ struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict
 unsigned ranking_take_step(struct eviction *eviction, const struct ranking_choice *choice) {
     struct ranking *ranking = eviction->ranking;
     if (choice->step == RANKING_MOVE)
-        return ranking->store->move(eviction->shard, &choice->victim);
+        return ranking->store->move(eviction, &choice->victim);
     int64_t used = eviction_used_bytes(eviction);
     unsigned work = ranking->compress(eviction->shard, &choice->victim);
     ranking->owed_bytes -=
@@ -409,8 +452,8 @@ unsigned ranking_take_step(struct eviction *eviction, const struct ranking_choic
 
 /* ---- the ranks of stubs ---- */
 
-uint64_t ranking_of_stub(const struct shard *shard, const struct entry *stub, uint64_t hash) {
-    return rank_of(stub, &shard->engine.evict, gain_in_full_store(&shard->engine, stub)) ^
+uint64_t ranking_of_stub(const struct eviction *eviction, const struct entry *stub, uint64_t hash) {
+    return rank_of(stub, eviction->rules, gain_in_full_store(&eviction->shard->engine, stub)) ^
            (hash & RANK_TIE_MASK);
 }
 
@@ -420,7 +463,7 @@ struct stub_sample {
 };
 
 struct stub_survey {
-    struct shard *shard;
+    const struct eviction *eviction;
     struct evict_source source;
     struct DYNARRAY(struct stub_sample) samples;
     double bytes;
@@ -428,13 +471,13 @@ struct stub_survey {
 
 static void survey_add(void *ctx, const struct entry *e, double keys) {
     struct stub_survey *survey = ctx;
-    const struct keyspace_tier *tier = &survey->shard->engine.tier->keyspace;
+    const struct keyspace_tier *tier = &survey->eviction->shard->engine.tier->keyspace;
     double bytes = keys * (double)keyspace_tier_cold_bytes(tier, e);
     if (bytes == 0 || keyspace_tier_class(tier, e) != survey->source.class)
         return;
     DYNARRAY_PUSH(
         &survey->samples,
-        (struct stub_sample){ranking_of_stub(survey->shard, e, rng_next(survey->source.rng)), bytes});
+        (struct stub_sample){ranking_of_stub(survey->eviction, e, rng_next(survey->source.rng)), bytes});
     survey->bytes += bytes;
 }
 
@@ -443,11 +486,11 @@ static int sample_compare(const void *a, const void *b) {
     return (x > y) - (x < y);
 }
 
-uint64_t ranking_stub_quantile(struct shard *shard, const struct evict_source *keys, double fraction) {
-    struct stub_survey survey = {.shard = shard, .source = *keys};
+uint64_t ranking_stub_quantile(struct eviction *eviction, double fraction) {
+    struct stub_survey survey = {.eviction = eviction, .source = eviction_victim_source(eviction)};
     for (unsigned i = 0; i < 2 * QUANTILE_BATCHES; i++) {
         survey.source.class = i % 2 == 0 ? KEYSPACE_PLAIN : KEYSPACE_COLD;
-        evict_pool_survey(&shard->eviction->ranking->pools[survey.source.class], &survey.source, survey_add,
+        evict_pool_survey(&eviction->ranking->pools[survey.source.class], &survey.source, survey_add,
                           &survey);
     }
     if (survey.samples.count == 0)

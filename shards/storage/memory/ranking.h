@@ -29,20 +29,19 @@ enum ranking_store_state {
     RANKING_STORE_READY,
     RANKING_STORE_MOVING, /* it is taking a large value, whose RAM will soon be free */
     RANKING_STORE_BUSY,   /* it will be ready soon */
-    RANKING_STORE_FULL,   /* evictions must make room in it */
+    RANKING_STORE_FULL,   /* the limit's own evictions must make room in it */
     RANKING_STORE_CLOSED, /* it takes no value of this shard, and evictions would not change that */
 };
 
-/* Calls from the ranking into the store. */
+/* Calls from the ranking into the store. All limits use one store, and each has a *share* of it, in proportion to its
+ * part of maxmemory. */
 struct ranking_store {
-    enum ranking_store_state (*state)(struct shard *shard);
+    enum ranking_store_state (*state)(struct eviction *eviction);
     /* For a movable entry: the RAM that its move frees, divided by the price of a hit afterwards. */
     double (*gain)(struct shard *shard, const struct engine *engine, int db, const struct entry *e);
-    /* Moves a value while the store is ready. Returns the work done, in keys; 0 if none. */
-    unsigned (*move)(struct shard *shard, const struct evict_victim *victim);
+    /* Moves a value, or makes room for it, while the store is ready. Returns the work done, in keys; 0 if none. */
+    unsigned (*move)(struct eviction *eviction, const struct evict_victim *victim);
     uint64_t (*capacity_bytes)(const struct shard *shard);
-    /* The RAM of the movable values that would cost so much to bring back that they should stay while they are used. */
-    size_t (*staying_bytes)(const struct shard *shard);
     /* True if the movable value with this hash must not move now. That includes the value of every locked key. */
     bool (*is_held)(const struct shard *shard, uint64_t hash);
 };
@@ -60,11 +59,11 @@ struct ranking_choice {
 
 /* ---- with or without a ranking ---- */
 
-/* These give a limit a ranking, which borrows the argument. With NULL for both, it has none any more. Only maxmemory
- * has a store. */
+/* These give a limit a ranking, which borrows the argument. With NULL for both, it has none any more. The store is
+ * set for all limits. The last function gives a new limit the store and the compressor of another. */
 void ranking_set_store(struct shard *shard, const struct ranking_store *store);
 void ranking_set_compressor(struct eviction *eviction, ranking_compress_fn *compress);
-void ranking_copy_compressor(struct eviction *eviction, const struct eviction *from);
+void ranking_copy_steps(struct eviction *eviction, const struct eviction *from);
 
 void ranking_close(struct eviction *eviction);
 void ranking_tick(struct eviction *eviction);
@@ -91,6 +90,13 @@ void ranking_publish(struct eviction *eviction);
 /* The bytes of the compressible values of all shards, as of the last ranking_publish. */
 uint64_t ranking_compressible_bytes(const struct eviction *eviction);
 
+/* With a store: the limit's share of it, and what the limit has there as the shards have last published it. */
+uint64_t ranking_store_share(const struct eviction *eviction);
+uint64_t ranking_stored_bytes(const struct eviction *eviction);
+
+/* True if a search finds a value of the limit that may move now. */
+bool ranking_finds_movable(struct eviction *eviction);
+
 /* True if the shard can move a value, now or soon. */
 bool ranking_can_move(struct eviction *eviction);
 
@@ -106,13 +112,18 @@ bool ranking_must_keep_keys(struct eviction *eviction, const struct evict_source
 /* Returns the shard's entry with the highest rank. To take its step, the caller pops it from its pool. */
 struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict_source *keys);
 
-/* These take the best value to move or compress from `pool`, for the shard's engine or one that it is loading. */
+/* How full the fullest limited database of `engine` that has compressible values is, as a fraction of its limit and
+ * judged by this shard's part. At most 1 if none is above its limit. */
+double ranking_compressible_fill(const struct engine *engine);
+
+/* These take the best value to move or compress from `pool`, for the shard's engine or one that it is loading. It
+ * is one of the database that is furthest above its limit, or else of those without a limit. */
 struct evict_victim ranking_pop_compressible(struct shard *shard, struct engine *engine,
                                              struct evict_pool *pool);
 struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool);
 
 /* The rank of an eligible stub in a full store. Its low bits come from `hash`, so that few ranks are equal. */
-uint64_t ranking_of_stub(const struct shard *shard, const struct entry *stub, uint64_t hash);
+uint64_t ranking_of_stub(const struct eviction *eviction, const struct entry *stub, uint64_t hash);
 
-/* Estimates the ranking_of_stub below which `fraction` of the bytes of the evictable cold values lie. */
-uint64_t ranking_stub_quantile(struct shard *shard, const struct evict_source *keys, double fraction);
+/* Estimates the ranking_of_stub below which `fraction` of the bytes of the limit's evictable cold values lie. */
+uint64_t ranking_stub_quantile(struct eviction *eviction, double fraction);

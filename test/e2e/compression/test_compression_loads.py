@@ -102,7 +102,9 @@ def test_limited_databases_get_their_dictionaries_before_they_evict(new_server, 
     assert [db["keys"] for db in dbstats(client).values()] == [count] * len(dbs)
 
 
-def test_limited_databases_renew_what_a_load_has_compressed_without_a_dictionary(new_server):
+@pytest.mark.axes("limit")
+@pytest.mark.parametrize("limit", ["db-maxmemory", "maxmemory"])
+def test_a_start_renews_what_its_load_has_compressed_without_a_dictionary(new_server, limit):
     """The load exceeds maxmemory, and has more kinds than samples. Redis 8.8 has neither feature."""
     server, dbs, prefixes, count = new_server(shards=2), range(8), ("user:", "sess:", "page:"), 4000
     client = server.client()
@@ -112,8 +114,9 @@ def test_limited_databases_renew_what_a_load_has_compressed_without_a_dictionary
             write(client, records(count, family), prefix)
     assert client("SAVE") == "OK"
     limits = {"maxmemory": "56mb", "db-maxmemory": " ".join(f"{db} 4mb allkeys-lru" for db in dbs)}
-    client = restart(server, args=ON | limits)
-    wait_until(lambda: all(db["used_memory"] <= 4 * MIB for db in dbstats(client).values()))
+    client = restart(server, args=ON | (limits if limit == "db-maxmemory" else CACHE | {"maxmemory": "36mb"}))
+    wait_until_it_fits(client)
+    wait_until(lambda: all(db["used_memory"] <= db["maxmemory"] for db in dbstats(client).values() if db["maxmemory"]))
     assert [db["keys"] for db in dbstats(client).values()] == [count * len(prefixes)] * len(dbs)
     assert has(client, records(count), prefixes[0])
 

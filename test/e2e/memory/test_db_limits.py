@@ -429,6 +429,7 @@ def test_a_database_compresses_its_values_before_it_evicts_or_refuses(new_server
         assert used(server.client(), 0) > 1000 * 1000
         assert server.client()("SAVE") == "OK" and server.terminate() == 0
         server.start()
+    assert stat(server.client(), "used_memory_peak") < 2.5 * limit  # the plain values take 3.3 times one limit
 
 
 def test_a_database_stays_near_its_limit_after_compression_is_turned_off(new_server):
@@ -449,19 +450,66 @@ def test_reserved_ram_is_not_lent_through_flash(new_server, flash_dir):
     assert used(other, 0) < 4 * MIB and stat(other, "flash_keys") == 0
 
 
-def test_values_on_flash_count_and_are_not_evicted_for_others(new_server, flash_dir):
-    args = {"maxmemory": 16 * MIB, "maxmemory-policy": "allkeys-lru", "flash-size": "32mb"} | flash_dir()
-    server = new_server(shards=2, args=args, tier={})
-    other, queue, rng = server.client(), client_of(server, QUEUE), random.Random(0)
-    jobs = [rng.randbytes(1000) for _ in range(3000)]
-    similar_values.write(queue, jobs)
-    in_ram = used(other, QUEUE)
-    similar_values.write(other, [rng.randbytes(1000) for _ in range(30000)])
-    assert other("CONFIG", "SET", "db-maxmemory", f"{QUEUE} {in_ram + 1000} noeviction") == "OK"
-    assert stat(other, "flash_keys") > 15000 and 0.9 * in_ram < used(other, QUEUE) <= in_ram
-    similar_values.write(other, [rng.randbytes(1000) for _ in range(40000)], "more:")
-    assert dbstats(other)[0]["evicted_keys"] > 10000 and similar_values.has(queue, jobs) and queue("DBSIZE") == len(jobs)
-    assert write(queue, 1) and used(other, QUEUE) < 1.03 * in_ram
+def start_with_flash(new_server, flash_dir, shards=2, **args):
+    """CACHE and QUEUE each have an eighth of the RAM, and so of the file."""
+    limits = [CACHE, MIB, "allkeys-auto", QUEUE, MIB, "noeviction"]
+    return start(new_server, shards, limits, maxmemory=8 * MIB, flash_size="16mb", **flash_dir(), **args)
+
+
+def batches(values):
+    keys = list(values)
+    return (keys[at:at + 20] for at in range(0, len(keys), 20))
+
+
+def write_noise(client, count, prefix="k"):
+    """Sends SETs of 4 kB that do not compress, and returns the values that were accepted."""
+    rng = random.Random(prefix)
+    values = {f"{prefix}{i}": rng.randbytes(4000) for i in range(count)}
+    replies = [reply for part in batches(values) for reply in client.pipeline(*(("SET", key, values[key]) for key in part))]
+    assert all(reply == "OK" or is_oom(reply) for reply in replies)
+    return {key: value for (key, value), reply in zip(values.items(), replies, strict=True) if reply == "OK"}
+
+
+def has_all(client, values):
+    return all(client("MGET", *keys) == [values[key] for key in keys] for keys in batches(values))
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_database_moves_values_to_flash_before_it_evicts_or_refuses(new_server, flash_dir, shards):
+    """The cache borrows the idle file. The queue could not give that back, so it stops at its share."""
+    _, other, cache, queue = start_with_flash(new_server, flash_dir, shards)
+    pages, jobs = write_noise(cache, 1500), write_noise(queue, 1000)
+    of_cache, of_queue = wait_until_within(cache, CACHE), dbstats(queue)[QUEUE]
+    assert len(pages) == 1500 and has_all(cache, pages) and has_all(queue, jobs) and stat(other, "evicted_keys") == 0
+    assert of_cache["flash_bytes"] > 2 * of_cache["flash_share"] and of_queue["flash_share"] == stat(other, "flash_capacity_bytes") // 8
+    assert len(jobs) < 1000 and 0.95 < of_queue["flash_bytes"] / of_queue["flash_share"] < 1.25
+    wait_until(lambda: cache("GET", "k0") and stat(cache, "flash_read_hits") == (cache("GET", "k0"), stat(cache, "flash_read_hits"))[1])
+
+
+@pytest.mark.axes("flooded")
+@pytest.mark.parametrize("flooded", [0, CACHE])
+def test_a_flood_gives_back_the_flash_of_other_databases(new_server, flash_dir, flooded):
+    server, other, cache, queue = start_with_flash(new_server, flash_dir)
+    flooder, neighbour = (other, cache) if flooded == 0 else (cache, other)
+    kept = write_noise(neighbour, 450)
+    write_noise(flooder, 5500)
+    assert dbstats(other)[flooded]["evicted_keys"] > 0
+    jobs = write_noise(queue, 550)
+    assert len(jobs) == 550 and dbstats(other)[QUEUE]["flash_bytes"] > MIB
+    write_noise(flooder, 2500, "more")
+    assert has_all(neighbour, kept) and has_all(queue, jobs)
+
+
+@pytest.mark.axes("warm")
+@pytest.mark.parametrize("warm", ["no", "yes"])
+def test_databases_that_fill_ram_and_flash_fit_after_a_restart(new_server, flash_dir, warm):
+    server, other, cache, queue = start_with_flash(new_server, flash_dir, warm_restart=warm)
+    for client, count in ((other, 3100), (cache, 600), (queue, 600)):
+        assert len(write_noise(client, count)) == count
+    assert (warm == "yes" or other("SAVE") == "OK") and server.terminate() == 0
+    other = server.start().client()
+    assert [wait_until_within(other, db)["keys"] for db in (CACHE, QUEUE)] == [600, 600] and other("DBSIZE") == 3100
+    assert client_of(server, QUEUE)("SET", "more", VALUE) == "OK"
 
 
 # ---- usage

@@ -32,6 +32,8 @@ OOM = 'redis_errors_total{err="OOM"}'
 NO_EVICTION = {'redis_instance_info{maxmemory_policy="noeviction"}': 1}
 NEARLY_FULL = {"redis_memory_used_bytes": 95, "redis_mem_not_counted_for_eviction_bytes": 0, "redis_memory_max_bytes": 100}
 DB_USED, DB_MAX = 'basalt_db_memory_used_bytes{db="db1"}', 'basalt_db_memory_max_bytes{db="db1",policy="%s"}'
+DB_FLASH = DB_USED.replace("memory", "flash")
+DB_ON_FLASH = {DB_USED: 95, DB_MAX % "noeviction": 100, DB_FLASH.replace("used", "share"): 100}
 FLASH_FULL = {"basalt_flash_live_bytes": 95, "basalt_flash_capacity_bytes": 100}
 FLASH_ERRORS = {"basalt_flash_read_errors_total": 1, "basalt_flash_write_errors_total": 1}
 CERTIFICATE = 'basalt_tls_certificate_expiry_timestamp_seconds{certificate="server"}'
@@ -56,8 +58,8 @@ CASES = {
                                NEARLY_FULL | NO_EVICTION | {"basalt_flash_size_bytes": 1000},
                                NEARLY_FULL | NO_EVICTION | {"redis_memory_max_bytes": 0},
                                NEARLY_FULL | NO_EVICTION | {"redis_mem_not_counted_for_eviction_bytes": 10}]),
-    "BasaltDatabaseNearLimit": ([{DB_USED: 95, DB_MAX % "noeviction": 100}],
-                                [{DB_USED: 85, DB_MAX % "noeviction": 100}, {DB_USED: 95, DB_MAX % "noeviction": 0}, {DB_USED: 95, DB_MAX % "allkeys-lru": 100}]),
+    "BasaltDatabaseNearLimit": ([{DB_USED: 95, DB_MAX % "noeviction": 100}, DB_ON_FLASH | {DB_FLASH: 0}, DB_ON_FLASH | {DB_FLASH: 95}],
+                                [DB_ON_FLASH | {DB_FLASH: 85}, {DB_USED: 85, DB_MAX % "noeviction": 100}, {DB_USED: 95, DB_MAX % "noeviction": 0}, {DB_USED: 95, DB_MAX % "allkeys-lru": 100}]),
     "BasaltHostMemoryLow": ([{"redis_memory_used_rss_bytes": 95, "redis_total_system_memory_bytes": 100}],
                             [{"redis_memory_used_rss_bytes": 85, "redis_total_system_memory_bytes": 100}]),
     "BasaltResidentMemoryHigh": ([{"redis_memory_used_rss_bytes": 2 << 30, "redis_memory_max_bytes": 1 << 30}],

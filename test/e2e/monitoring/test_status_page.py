@@ -564,6 +564,10 @@ def test_a_full_database_is_named(page, new_server):
     page.look("databases")
     assert queue("FLUSHDB") == "OK"
     page.wait_for("#state", "^ready$")
+    server = start_with_metrics(new_server, {"maxmemory": "64mb", "db-maxmemory": [1, "1mb", "allkeys-lru"], "flash-dir": ".", "flash-size": "32mb"})
+    assert write(client_of(server, 1), 2) == 0
+    page.open(server)
+    page.wait_for("#databases", r"RAM\s+flash[^d]+d\s+db1\s+[\d.]+ [KM]iB of 1 MiB\s+[1-9][\d.]* [KM]iB of [\d.]+ KiB\s+500\s+0")
 
 
 @pytest.mark.long_tools

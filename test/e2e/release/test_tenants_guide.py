@@ -52,10 +52,10 @@ def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
         assert isinstance(reply := cache.do(command), Error) and reply.code == "NOPERM", command
 
 
-def test_a_cache_without_a_limit_uses_flash_and_spares_the_others(new_server, tmp_path):
-    lines = code_blocks(PAGE, "1. Configure the server", "conf")[0].replace("db-maxmemory 1 2gb allkeys-lru\n", "")
+def test_a_cache_uses_flash_and_spares_the_others(new_server, tmp_path):
+    lines = code_blocks(PAGE, "1. Configure the server", "conf")[0]
     lines += code_blocks(PAGE, "With flash, compression and the AOF", "conf")[0].replace("/mnt/ssd/basalt", str(tmp_path))
-    for size, smaller in ("4gb", "16mb"), ("1gb", "4mb"), ("500mb", "2mb"), ("20gb", "64mb"):
+    for size, smaller in ("4gb", "16mb"), ("2gb", "8mb"), ("1gb", "4mb"), ("500mb", "2mb"), ("20gb", "64mb"):
         lines = lines.replace(size, smaller)
     server = new_server(start=False, shards=2, config_file=tmp_path / "basalt.conf")
     server.config_file.write_text(lines)

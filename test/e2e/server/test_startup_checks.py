@@ -210,10 +210,11 @@ def test_a_limit_that_is_too_low_is_named(limited, tmp_path):
     assert run.returncode != 0 and "ulimit -v" in run.stdout + run.stderr
 
 
-MISTAKES = {  # a part of the warning: settings that Redis 8.8.0 also accepts
+MISTAKES = {  # a part of the warning: settings that Redis 8.8.0 also accepts, if it has them
     "maxmemory is only 4 bytes": {"maxmemory": "4"},
     "Set maxmemory to about": {"maxmemory": "1000000gb"},
     "no key is ever evicted": {"maxmemory-policy": "allkeys-lru"},
+    "keys are evicted only at a db-maxmemory": {"maxmemory-policy": "allkeys-lru", "db-maxmemory": "1 8mb allkeys-lru"},
     "so clients have no limit": {"maxmemory-clients": "5%"},
     "clients can take all the memory": {"maxmemory": "64mb", "maxmemory-clients": "1gb"},
     "the backlog can take all the memory": {"maxmemory": "64mb", "repl-backlog-size": "1gb"},

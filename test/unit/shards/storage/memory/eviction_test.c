@@ -2,9 +2,11 @@
 #include "shards/storage/memory/eviction.h"
 
 #include "core/config/sections/memory.h"
+#include "core/exec/cold.h"
 #include "core/exec/engine_counters.h"
 #include "shards/server/admin/live_config.h"
 #include "shards/storage/memory/memory_reclaim.h"
+#include "shards/storage/memory/ranking.h"
 #include "test/unit/shards/aof_fixture.h"
 
 enum { SHARDS = 4 };
@@ -155,6 +157,40 @@ Test(eviction, an_unfinished_run_continues_with_a_budget_for_the_writes_since) {
     cr_assert_eq(evicted_by_next_run(shard), 256);
     write_keys(&fixture, 2000, 2500);
     cr_assert_eq(evicted_by_next_run(shard), 8 * 256);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+/* A run on shard 0 calls this after it has read the total, and before it compares the offers. */
+static enum ranking_store_state finish_move_of_shard_1(struct eviction *eviction) {
+    struct eviction *other = eviction->shard->server->shards[1]->eviction;
+    if (eviction->reclaim.state == RECLAIM_RUNNING) {
+        other->extra_bytes = 0;
+        eviction_publish(other);
+    }
+    return RANKING_STORE_CLOSED;
+}
+
+Test(eviction, no_key_is_evicted_for_memory_that_a_move_has_just_freed) {
+    struct aof_fixture fixture;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, 2));
+    struct shard *shard = fixture.server->shards[0], *other = fixture.server->shards[1];
+    write_keys(&fixture, 0, 10);
+    struct config config = *shard->engine.config;
+    config_memory_mut(&config)->maxmemory = 1 << 30;
+    config_memory_mut(&config)->maxmemory_policy = MAXMEMORY_ALLKEYS_LRU;
+    live_config_install(shard, &config);
+    struct ranking_store store = {.state = finish_move_of_shard_1};
+    struct cold_tier tier = {.keyspace.value_bytes_min = 1 << 20};
+    shard->engine.tier = &tier;
+    ranking_set_store(shard, &store);
+    other->eviction->extra_bytes = 1 << 30;
+    eviction_publish(other->eviction);
+    cr_assert(memory_reclaim_start(shard->eviction));
+    cr_assert_eq(shard->engine.counters[COUNTER_evicted_keys], 0);
+    ranking_close(shard->eviction);
+    shard->engine.tier = NULL;
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
