@@ -11,8 +11,11 @@ enum { INTAKE_WATCHED_PASSES = 8192 }; /* a watch that is still needed then cost
 
 /* ---- publishing ---- */
 
-/* Call after a sequentially consistent store (I4). */
+/* Call after a sequentially consistent store (I4). Without news, two shards with debts would keep waking each other. */
 static void intake_wake_waiters(struct intake *intake) {
+    if (!intake->has_news)
+        return;
+    intake->has_news = false;
     const struct server *server = intake->shard->server;
     struct shard_set waiters = {{0}};
     for (unsigned word = 0; word * 64 < server->shard_count; word++)
@@ -31,9 +34,11 @@ static void intake_raise_pass(struct intake *intake) {
 static void intake_on_sleep(struct io_sleep_watcher *watcher) {
     struct intake *intake = CONTAINER_OF(watcher, struct intake, watcher);
     uint64_t pass = atomic_load_explicit(&intake->pass, memory_order_relaxed);
-    for (int rank = 0; rank < INTAKE_RANKS; rank++)
+    for (int rank = 0; rank < INTAKE_RANKS; rank++) {
         if (intake->limits[rank] >= pass)
             atomic_store(&intake->quiet[rank], pass);
+        intake->has_news |= intake->limits[rank] >= pass;
+    }
     intake_wake_waiters(intake);
 }
 
@@ -54,7 +59,9 @@ void intake_init(struct shard *shard) {
 static void intake_set_limits(struct intake *intake) {
     for (enum intake_rank rank = 0; rank < INTAKE_RANKS; rank++)
         intake->limits[rank] = intake_debt_limit(intake->shard, rank);
-    atomic_store_explicit(&intake->due_ns, intake_debt_due_ns(intake->shard), memory_order_release);
+    int64_t due_ns = intake_debt_due_ns(intake->shard);
+    intake->has_news |= due_ns != atomic_load_explicit(&intake->due_ns, memory_order_relaxed);
+    atomic_store_explicit(&intake->due_ns, due_ns, memory_order_release);
 }
 
 void intake__begin_pass(struct shard *shard) {
@@ -81,14 +88,17 @@ void intake__end_pass(struct shard *shard) {
     atomic_store_explicit(&intake->conn_count, (unsigned)shard->conn_count, memory_order_relaxed);
     for (int rank = 0; rank < INTAKE_RANKS; rank++) {
         uint64_t done = MIN_OF(intake->received, intake->limits[rank]);
-        if (done > atomic_load_explicit(&intake->done[rank], memory_order_relaxed))
+        if (done > atomic_load_explicit(&intake->done[rank], memory_order_relaxed)) {
             atomic_store_explicit(&intake->done[rank], done, memory_order_release); /* I2 */
+            intake->has_news = true;
+        }
         if (done == pass)
             atomic_store_explicit(&intake->quiet[rank], pass, memory_order_release);
     }
     if (!intake_has_debts(shard) && --intake->passes_left == 0) {
         intake_raise_pass(intake);
         atomic_store(&intake->is_watched, false);
+        intake->has_news = true;
     }
     baton_fence(&shard->baton); /* I4 */
     intake_wake_waiters(intake);

@@ -51,6 +51,7 @@ struct intake {
     uint64_t previous_pass;        /* the last of the previous iteration; a sleep begins a second pass */
     uint64_t received;             /* what `done` would be without debts */
     uint64_t limits[INTAKE_RANKS]; /* what the debts allowed `done` to be when a pass began or ended */
+    bool has_news;                 /* something has been published since the waiters were last woken */
     bool has_deadlines;            /* some debt had one at the end of the last pass */
     bool awaits_replicas;          /* see intake_set_awaits_replicas */
     struct link held;              /* struct intake_conn that may need a debt */
