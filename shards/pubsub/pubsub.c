@@ -41,6 +41,7 @@
 #include "shards/request/slots/slot_stats.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/shard_loads.h"
 
 enum {
     PUBSUB_KEEP_BYTES = 64 * 1024,
@@ -107,6 +108,7 @@ static void pubsub_set_registered(struct shard *shard, enum topic_kind kind, str
 
 /* Updates the client class. Tracking prefixes do not count as subscriptions. */
 static void pubsub_note_change(struct shard *shard, struct conn *conn) {
+    atomic_fetch_add(&shard->server->loads->subscriptions, 1);
     bool was_subscribed = conn_is_subscribed(conn);
     bool is_subscribed = topics_count(conn, TOPIC_CHANNELS) || topics_count(conn, TOPIC_PATTERNS) ||
                          topics_count(conn, TOPIC_SHARD_CHANNELS);

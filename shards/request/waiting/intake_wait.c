@@ -2,7 +2,11 @@
  *
  * Shard 0 is always among the shards that a fence looks at, because it accepts the connections. A client may send its
  * first command before it has been accepted. And a connection may move, with its input, to a shard that the fence has
- * passed. So the fence looks again if any connection was placed meanwhile. */
+ * passed. So the fence looks again if any connection was placed meanwhile.
+ *
+ * A command may also come to follow a subscription that has arrived after it. It must then follow those that have
+ * arrived in between, even the ones that its own shard has not dispatched yet. So a change of subscriptions makes the
+ * fence look again, once, and that look or the next waits for the fence's own shard too. */
 #include "shards/request/waiting/intake_wait.h"
 
 #include "shards/request/waiting/busy.h"
@@ -44,9 +48,15 @@ static void intake_wait_look(struct shard *shard, enum intake_rank rank) {
     fence->behind = (struct shard_set){{0}};
     fence->placements = atomic_load(&server->loads->placements);
     fence->looks_left--;
+    uint64_t subscriptions = atomic_load(&server->loads->subscriptions);
     for (unsigned i = 0; i < server->shard_count; i++)
         if (i == 0 || atomic_load(&server->loads->conns[i]) != 0)
             intake_wait_look_at(shard, rank, i);
+    if (subscriptions == fence->subscriptions)
+        return;
+    fence->subscriptions = subscriptions;
+    fence->passes[shard->index] = intake_next_pass(shard);
+    shard_set_add(&fence->behind, shard->index);
 }
 
 static void intake_wait_begin(struct shard *shard, enum intake_rank rank) {
@@ -66,7 +76,10 @@ static struct shard *intake_wait_find_behind(struct shard *shard, enum intake_ra
                 return server->shards[i];
             shard_set_remove(&fence->behind, i);
         }
-        if (fence->looks_left == 0 || fence->placements == atomic_load(&server->loads->placements))
+        bool is_outdated = fence->placements != atomic_load(&server->loads->placements) ||
+                           (fence->looks_left == INTAKE_LOOKS_MAX - 1 &&
+                            fence->subscriptions != atomic_load(&server->loads->subscriptions));
+        if (fence->looks_left == 0 || !is_outdated)
             break;
         intake_wait_look(shard, rank);
     }

@@ -27,6 +27,7 @@ struct intake_fence {
     uint64_t begun_iteration;   /* the iteration in which the latest fence began */
     uint64_t cleared_iteration; /* all input up to this iteration is cleared */
     uint64_t placements;        /* shard_loads.placements before the latest look */
+    uint64_t subscriptions;     /* shard_loads.subscriptions then */
     unsigned looks_left;
     struct shard_set behind; /* the shards that have not reached their pass */
     uint64_t passes[SHARDS_MAX];

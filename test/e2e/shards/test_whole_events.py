@@ -96,14 +96,15 @@ def test_a_write_does_not_reach_only_the_later_of_two_subscribers(new_server):
     assert keys_of_events(earlier, 1) >= keys_of_events(later, 1)
 
 
-def test_a_write_waits_for_the_subscription_behind_it_if_a_visitor_has_let_a_later_one_pass(new_server):
-    server = new_server(shards=SHARDS, args={"notify-keyspace-events": "E$", "move-clients": "no"})
+@pytest.mark.parametrize(("events", "write"), [("E$", SETS[0]), ("", ("PUBLISH", CHANNEL, FIRST))], ids=["event", "message"])
+def test_a_write_waits_for_the_subscription_behind_it_if_a_visitor_has_let_a_later_one_pass(new_server, events, write):
+    server = new_server(shards=SHARDS, args={"notify-keyspace-events": events, "move-clients": "no"})
     writer, earlier = client_on(server, PROMPT), client_on(server, PROMPT)
     later, neighbour = client_on(server, LATE), client_on(server, LATE)
-    writer(*SETS[0])
+    writer(*write)
     stall.wait_until_idle(server)
     with stall.stalled(server, PROMPT):
-        writer.send(*SETS[0])
+        writer.send(*write)
         earlier.send(*SUBSCRIBE)
         later.send(*SUBSCRIBE)
         stall.settle(neighbour, neighbour)
