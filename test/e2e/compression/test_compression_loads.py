@@ -29,7 +29,7 @@ def restart(server, **changes):
     return client
 
 
-@pytest.mark.fails_with_many_shards("each shard expands or loads a value of its own, beyond maxmemory", strict=False)
+@pytest.mark.own_shards("its maxmemory has no room for each of many shards to expand a value of its own")
 @pytest.mark.axes("source")
 @pytest.mark.parametrize("source", ["rdb", "aof", pytest.param("rewritten-aof", marks=pytest.mark.slow)])
 def test_a_file_of_more_than_maxmemory_is_loaded(new_server, source):

@@ -192,8 +192,9 @@ def test_a_limited_address_space_holds_data(limited, shards, backend, limit):
     assert server.start().client()("DBSIZE") == 2000
 
 
-@pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors", strict=False)
-@pytest.mark.parametrize("limit, size", [("-v 400000", 240 << 20), ("-v 1400000", 750 << 20)])
+@pytest.mark.parametrize("limit, size", [
+    pytest.param("-v 400000", 240 << 20, marks=pytest.mark.fails_with_many_shards("each shard needs its own stack and descriptors")),
+    ("-v 1400000", 750 << 20)])
 def test_a_value_that_cannot_be_duplicated_gets_an_error(limited, limit, size):
     """Each limit has room for the value once. The script may be rolled back, so it would keep the pages that it changes."""
     client = limited(limit, shards=2).start().client()

@@ -239,7 +239,7 @@ def test_eviction_keeps_the_limit_with_invented_names(new_server):
     wait_until(lambda: used() <= limit)
 
 
-@pytest.mark.fails_with_many_shards("each shard learns the shared field names of hashes for itself", strict=False)
+@pytest.mark.own_shards("its limit has no room for each of many shards to learn the field names for itself")
 @pytest.mark.parametrize("shards", [1, 4])
 def test_eviction_frees_names_instead_of_further_keys(new_server, shards):
     """Most of the memory is shared names. Redis 8.8 keeps half of the keys when the limit halves the data."""
