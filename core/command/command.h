@@ -85,6 +85,10 @@ enum command_flag {
     CMD_MAY_WRITE = 1 << (COMMAND_BIT_COUNT + 1), /* not CMD_WRITE, but may append to the AOF */
     /* With CMD_WRITE: stores only what other primaries have accepted, so it needs no replica. */
     CMD_COPIES = 1 << (COMMAND_BIT_COUNT + 2),
+    /* Can add memory without CMD_DENYOOM. A full server runs it as Redis does, up to the overrun (memory_policy.h). */
+    CMD_GROWS = 1 << (COMMAND_BIT_COUNT + 3),
+    /* Can add far more than its arguments take. Only such a command may claim memory (cmd_memory.h). */
+    CMD_AMPLIFIES = 1 << (COMMAND_BIT_COUNT + 4),
 };
 
 /* What Basalt must know about a command beyond Redis's flags. COMMAND does not print these. */

@@ -8,7 +8,8 @@
  *   ceiling   Work that has begun runs to its end. What would pass the ceiling changes nothing.
  *
  * Replies, a running script's Lua values and the old values of a snapshot are not in the sum below. Each has its own
- * directive, and the default for snapshots follows the memory that the container has free. Any thread. */
+ * directive, and the default for snapshots follows the memory that the container has free. Nor are large values that
+ * a cache creates on several shards at once, for which eviction has yet to make room (eviction_claim). Any thread. */
 #pragma once
 
 #include "core/base/min_max.h"
@@ -25,6 +26,7 @@ enum {
     MEMORY_HALF_MARGIN_DIVISOR = 2 * MEMORY_MARGIN_DIVISOR,
     MEMORY_OVERRUN_DIVISOR = 8,
     MEMORY_OVERRUN_BYTES_MIN = 4 << 20,
+    MEMORY_OVERRUN_PARTS = 2, /* beside limits of databases, a ceiling is at most one part of the overrun */
     MEMORY_CEILING_DIVISOR = 4,
     MEMORY_CEILING_BYTES_MIN = 32 << 20,
 };

@@ -73,10 +73,6 @@ void intset_free(unsigned char *is) {
     mem_free(is);
 }
 
-size_t intset_widening_bytes(const unsigned char *is, int64_t value) {
-    return width_needed(value) > width_of(is) ? intset_count(is) * (width_needed(value) - width_of(is)) : 0;
-}
-
 size_t intset_bytes(const unsigned char *is) {
     return INTSET_HEADER_BYTES + intset_count(is) * width_of(is);
 }

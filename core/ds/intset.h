@@ -32,10 +32,6 @@ void intset_free(unsigned char *is);
 /* Size in bytes, including the header. */
 size_t intset_bytes(const unsigned char *is);
 
-/* How many bytes the present integers would grow by if `value` were added, because it needs a greater width. 0 if it
- * fits the current width. */
-size_t intset_widening_bytes(const unsigned char *is, int64_t value);
-
 size_t intset_count(const unsigned char *is);
 
 /* The integer at `index`, which must be in range. */

@@ -53,6 +53,11 @@ static inline uint64_t databases_own_limit(const struct engine *e, int db) {
 /* The limit that decides on the database's writes: its own, or else maxmemory. 0: none. */
 uint64_t databases_limit_bytes(const struct engine *e, int db);
 
+/* The OOM error of that limit. */
+static inline const struct reply_err *databases_oom_error(const struct engine *e, int db) {
+    return databases_own_limit(e, db) != 0 ? REPLY_ERR_OOM_DB : REPLY_ERR_OOM;
+}
+
 /* The policy under which the keys of a database record their use, and are evicted. */
 static inline const struct evict_rules *databases_rules(const struct engine *e, int db) {
     return UNLIKELY(databases_own_limit(e, db) != 0) ? e->databases->of[db].rules : &e->evict;

@@ -180,10 +180,9 @@ struct engine_ops {
     /* True if replaying the command might find other values in its keys than the command did, so that its result must
      * be propagated instead (effect_try_put_command). May be NULL. */
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
-    /* Returns how many bytes one command may add to `db`, counting what eviction could free. The limit is raised by
-     * `overdraft_bytes`. The result includes `allocated_bytes`, which the command has taken already. If the callback is
-     * NULL, there is no limit. */
-    uint64_t (*room_bytes)(void *ctx, int db, uint64_t overdraft_bytes, uint64_t allocated_bytes);
+    /* Returns how many bytes one command may add to `db`, counting what eviction could free. The result includes
+     * `allocated_bytes`, which the command has taken already. If the callback is NULL, there is no limit. */
+    uint64_t (*room_bytes)(void *ctx, int db, uint64_t allocated_bytes);
     /* True if the command may add `bytes`, for which it has allocated `allocated_bytes` so far. Commands on other
      * shards then cannot take the same memory. If the callback is NULL, there is no limit. */
     bool (*claim_bytes)(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes);
@@ -419,8 +418,8 @@ static inline bool engine_has_garbage(const struct engine *e) {
 bool engine_free_step(struct engine *e, struct budget *budget);
 
 /* How many bytes one command may allocate; see engine_ops.room_bytes. UINT64_MAX if there is no limit. */
-static inline uint64_t engine_room_bytes(const struct engine *e, int db, uint64_t overdraft_bytes) {
-    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, db, overdraft_bytes, 0) : UINT64_MAX;
+static inline uint64_t engine_room_bytes(const struct engine *e, int db) {
+    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, db, 0) : UINT64_MAX;
 }
 
 /* Estimates what evicting every key would free. It loops over all databases, so do not call it per command. used_memory

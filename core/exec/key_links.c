@@ -34,13 +34,6 @@ bool key_links_has_any(const struct entry *e) {
     return get_link(e, 0, &other);
 }
 
-size_t key_links_count(const struct entry *e) {
-    size_t count = 0;
-    for (struct bytes other; get_link(e, count, &other);)
-        count++;
-    return count;
-}
-
 void key_links_clear(struct entry *e) {
     while (key_links_has_any(e))
         ops_of(e)->replace(entry_object(e), 0, NULL);

@@ -22,7 +22,6 @@ static inline bool key_links_are_followed(const struct exec *x) {
 }
 
 bool key_links_has_any(const struct entry *e);
-size_t key_links_count(const struct entry *e);
 
 /* Removes all links of an entry that is in no keyspace. */
 void key_links_clear(struct entry *e);

@@ -7,18 +7,6 @@
  * that store a result check the value only once it is built, so they briefly use its memory, but evict nothing if it
  * is refused.
  *
- * Once the overdraft is used up, these commands get the OOM error:
- *
- *   - XREADGROUP, XCLAIM and XAUTOCLAIM for a new consumer, except for a group's first one and one more for every 64
- *     entries of the stream; XCLAIM and XNACK with FORCE. XREADGROUP with CLAIM returns only new messages, or fails,
- *     if it has yet to build its index. Pending messages can still be read, and so can new ones with NOACK;
- *   - SMOVE that creates a set or needs a larger encoding, MOVE, and RENAME to a longer name that the replaced key
- *     does not make up for (but see CMD_MEMORY_SHORT_NAME_BYTES);
- *   - JSON arithmetic that lengthens a number, and TS.DEL that would make a chunk grow.
- *
- * VSETATTR, TS.CREATERULE, a stream's first XCFGSET and JSON arithmetic on several numbers get no overdraft,
- * although Redis accepts them on a full server.
- *
  * That limit on one command covers SETBIT, BITFIELD and SETRANGE; COPY, BITOP, RESTORE, SORT with STORE and whatever
  * stores a set or sorted set; the creation of a probabilistic value; the matrix of VADD with REDUCE; and JSON writes
  * to several paths. Its error is the usual one, which says "used memory > 'maxmemory'" even on an empty server.
@@ -30,15 +18,10 @@
  * key, field or member: 8 to 16 bytes, and for a hash its own copy of the names that it has shared.
  *
  * Like a request that stops all shards, a JSON command that appends to or inserts into several values claims nothing.
- * Without any overdraft left, TS.DEL can still delete the oldest or newest samples. MOVE needs the overdraft for a
- * place in the other database, where a shard's first key also costs a table. The overdraft does not help the workers of
- * BullMQ, Celery and RQ, which write before they take a job: they stop until the limit is raised. A probe fails where
- * the operating system refuses memory, as under `ulimit -v`. */
+ * A probe fails where the operating system refuses memory, as under `ulimit -v`. */
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"
-#include "core/base/min_max.h"
-#include "core/config/memory_policy.h"
 #include "core/exec/databases.h"
 
 enum {
@@ -54,11 +37,12 @@ static bool is_unchecked(const struct exec *x, uint64_t bytes) {
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
     const struct engine_ops *ops = &x->engine->ops;
     return is_unchecked(x, bytes) || ops->room_bytes == NULL ||
-           bytes <= ops->room_bytes(ops->ctx, x->db, 0, allocated_bytes);
+           bytes <= ops->room_bytes(ops->ctx, x->db, allocated_bytes);
 }
 
 static bool claim_in(const struct exec *x, int db, uint64_t bytes, uint64_t allocated_bytes) {
     const struct engine_ops *ops = &x->engine->ops;
+    dcheck(x->command == NULL || (x->command->flags & CMD_AMPLIFIES));
     return exec_is_replay(x) || ops->claim_bytes == NULL ||
            ops->claim_bytes(ops->ctx, db, bytes, allocated_bytes);
 }
@@ -79,7 +63,8 @@ static bool may_replace(const struct key_view *kv, uint64_t new_bytes, uint64_t 
         return true;
     uint64_t old_bytes = kv->entry != NULL ? entry_bytes(kv->entry) : 0;
     return new_bytes <= old_bytes + (is_admitted ? UNCHECKED_BYTES_MAX : 0) ||
-           cmd_require(kv->x, claim_in(kv->x, kv->db, new_bytes - old_bytes, allocated_bytes), REPLY_ERR_OOM);
+           cmd_require(kv->x, claim_in(kv->x, kv->db, new_bytes - old_bytes, allocated_bytes),
+                       databases_oom_error(kv->x->engine, kv->db));
 }
 
 bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
@@ -92,24 +77,6 @@ bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t s
         return true;
     entry_free(e);
     return false;
-}
-
-bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
-    return cmd_require(x, bytes == 0 || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine, x->db, 0),
-                       REPLY_ERR_OOM);
-}
-
-uint64_t cmd_memory_overdraft_bytes(const struct engine *engine, int db) {
-    return MAX_OF(databases_limit_bytes(engine, db) / MEMORY_MARGIN_DIVISOR, MEMORY_MARGIN_BYTES_MIN);
-}
-
-uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {
-    uint64_t overdraft = cmd_memory_overdraft_bytes(x->engine, x->db);
-    return exec_is_replay(x) ? UINT64_MAX : engine_room_bytes(x->engine, x->db, overdraft);
-}
-
-bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
-    return cmd_require(x, bytes == 0 || bytes <= cmd_memory_room_with_overdraft(x), REPLY_ERR_OOM);
 }
 
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {

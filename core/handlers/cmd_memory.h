@@ -2,13 +2,12 @@
  *
  * Before an ordinary write, the server only checks that it is within maxmemory. That is enough if a command adds about
  * as much as the client has sent. But `SETRANGE k 500000000 x` allocates 500 MB, and SUNIONSTORE can double the data.
- * The handlers of such commands check the size that they are about to allocate.
+ * Such commands have CMD_AMPLIFIES, and their handlers check the size that they are about to allocate.
  *
  *   may_resize, may_store    does a new value fit into maxmemory?
- *   may_grow, may_overdraw   may a command that also runs on a full server add memory?
  *   probe                    can the allocator provide the memory at all?
  *
- * In a transaction or script, the host allows somewhat more (shards/execute/owner/nested_memory.h).
+ * In a transaction or script, the limit is the ceiling (shards/execute/owner/nested_memory.h).
  *
  * For a database with a limit of its own (core/exec/databases.h), that limit takes the place of maxmemory here.
  *
@@ -36,26 +35,6 @@ bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) ATTR_M
 /* Like cmd_memory_may_resize, for the entry `e`, whose size is known only now that it has been built. `sent_bytes` is
  * the part of the value that the client has sent, and is not counted. If the result is false, `e` has been freed. */
 bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t sent_bytes) ATTR_MUST_USE;
-
-/* For a command without CMD_DENYOOM, which also runs on a full server: checks that maxmemory allows a value to grow by
- * `bytes`. Returns false after replying with the OOM error. Even a small amount is checked, because nothing else stops
- * a series of such commands. */
-bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
-
-/* Some work needs a little memory before it can free any: a consumer reads a message before it deletes it. Such work
- * may take the server above maxmemory by the *overdraft*, for all clients together. The overdraft is 1/32 of maxmemory,
- * and at least 128 KiB. */
-uint64_t cmd_memory_overdraft_bytes(const struct engine *engine, int db);
-
-/* Returns the bytes that work with the overdraft may still add, or UINT64_MAX without a limit and in a replay. */
-uint64_t cmd_memory_room_with_overdraft(const struct exec *x);
-
-/* Like cmd_memory_may_grow, for work that may use the overdraft (cmd_memory_room_with_overdraft). */
-bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
-
-/* A server whose overdraft is used up still accepts a new name of up to this length, if the name is small compared with
- * the value that it belongs to. */
-enum { CMD_MEMORY_SHORT_NAME_BYTES = 128 };
 
 /* Call before work whose allocations abort the process if they fail. Allocates their total, `bytes`, as a trial and
  * frees it again. This reserves nothing, so another shard may still take the memory. Returns false after replying with

@@ -224,6 +224,7 @@ static void parse_table(struct parser *p) {
 static void parse_function(struct parser *p, bool is_method, int line) {
     struct function_state function = {.outer = p->function, .first_local = p->locals.count, .line = line};
     p->function = &function;
+    p->proof->multiplies = true;
     expect(p, "(");
     if (is_method)
         local_add(p, BYTES_LIT("self"), NULL);
@@ -311,6 +312,7 @@ static struct operand parse_field(struct parser *p, size_t begin, struct operand
     struct operand field = {.form = OPERAND_VARIABLE, .kind = "field", .lookups = table.lookups + 1};
     if (skip(p, ".")) {
         field.name = expect_name(p);
+        script_keys_member(p->proof, field.name);
         field.value = script_keys_field(p->proof, table.value, field.name);
         return field;
     }
@@ -346,7 +348,7 @@ static struct operand parse_prefix_expression(struct parser *p) {
         if (is(p, ".") || is(p, "[")) {
             operand = parse_field(p, begin, operand);
         } else if (skip(p, ":")) {
-            expect_name(p);
+            script_keys_member(p->proof, expect_name(p));
             operand = parse_arguments(p, (struct script_value){0}, line);
         } else if (is_at_arguments(p)) {
             operand = parse_arguments(p, operand.value, line);
@@ -451,6 +453,7 @@ static void parse_block(struct parser *p) {
 static void parse_loop_body(struct parser *p, const char *keyword, int line) {
     expect(p, "do");
     p->function->loop_depth++;
+    p->proof->multiplies = true;
     parse_block(p);
     p->function->loop_depth--;
     expect_closing(p, "end", keyword, line);
@@ -563,6 +566,7 @@ static void parse_for(struct parser *p, int line) {
 static void parse_repeat(struct parser *p, int line) {
     size_t first = p->locals.count;
     p->function->loop_depth++;
+    p->proof->multiplies = true;
     parse_statements(p);
     p->function->loop_depth--;
     expect_closing(p, "until", "repeat", line);

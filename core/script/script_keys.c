@@ -25,7 +25,7 @@
 #include "core/command/command_names.h"
 #include "core/script/lua_translate.h"
 
-enum { KEY_BITS = 64 };
+enum { KEY_BITS = 64, ADDING_CALLS_MAX = 16 };
 
 struct known_name {
     const char *name;
@@ -134,6 +134,8 @@ static bool call_is_declared(struct script_keys *proof, const struct script_valu
     if (!command || !command_is_plain(command))
         return false;
     proof->follows_links |= command_has(command, TRAIT_FOLLOWS_LINKS);
+    proof->adding_calls += (command->flags & (CMD_DENYOOM | CMD_GROWS)) != 0;
+    proof->multiplies |= (command->flags & CMD_AMPLIFIES) != 0;
     for (int i = 0; i < command->keyspec_count; i++) {
         const struct command_keyspec *spec = &command->keys[i];
         for (size_t at = (size_t)spec->first; spec->last < 0 || at <= (size_t)spec->last;
@@ -194,6 +196,10 @@ struct script_value script_keys_call(struct script_keys *proof, struct script_va
     return results;
 }
 
+void script_keys_member(struct script_keys *proof, struct bytes name) {
+    proof->multiplies |= bytes_equal(name, BYTES_LIT("rep"));
+}
+
 void script_keys_length(struct script_keys *proof, struct script_value table) {
     proof->doubts -= table.kind == SCRIPT_VALUE_KEYS;
 }
@@ -202,9 +208,13 @@ void script_keys_assign(struct script_keys *proof, struct script_value target) {
     proof->doubts += target.kind != SCRIPT_VALUE_OTHER; /* I2 */
 }
 
-enum script_proof script_keys_prove(struct bytes text, const struct command_names *names) {
+enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
+                                    bool *adds_little_out) {
     struct script_keys proof = {.names = names};
-    if (!lua_translate_parse(text, &proof) || proof.doubts != 0)
+    bool holds = lua_translate_parse(text, &proof) && proof.doubts == 0;
+    if (adds_little_out != NULL)
+        *adds_little_out = holds && proof.adding_calls <= (proof.multiplies ? 0 : ADDING_CALLS_MAX);
+    if (!holds)
         return SCRIPT_PROOF_NONE;
     return proof.follows_links ? SCRIPT_PROOF_WITHOUT_LINKS : SCRIPT_PROOF_FULL;
 }

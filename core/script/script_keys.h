@@ -21,8 +21,12 @@ enum script_proof {
     SCRIPT_PROOF_FULL,
 };
 
-/* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL. */
-enum script_proof script_keys_prove(struct bytes text, const struct command_names *names);
+/* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL.
+ *
+ * A script *adds little* if it has a proof, and either calls no command that adds data, or stores only a few
+ * values: it has no loop, function, string.rep or command with CMD_AMPLIFIES. `adds_little_out` may be NULL. */
+enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
+                                    bool *adds_little_out);
 
 /* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */
 
@@ -57,8 +61,10 @@ struct script_values {
 /* A proof in progress. */
 struct script_keys {
     const struct command_names *names;
-    size_t doubts;      /* uses not yet shown to be harmless; the proof holds if none is left at the end */
-    bool follows_links; /* the script calls a command that also accesses linked keys */
+    size_t doubts;       /* uses not yet shown to be harmless; the proof holds if none is left at the end */
+    bool follows_links;  /* the script calls a command that also accesses linked keys */
+    size_t adding_calls; /* of commands that add data */
+    bool multiplies;     /* it has one of the constructs that keep it from adding little */
 };
 
 void script_keys_append(struct script_values *values, struct script_value value);
@@ -75,6 +81,9 @@ struct script_value script_keys_field(struct script_keys *proof, struct script_v
 struct script_value script_keys_index(struct script_keys *proof, struct script_value table);
 struct script_value script_keys_call(struct script_keys *proof, struct script_value function,
                                      const struct script_values *arguments);
+
+/* Reports the name of a field or method. */
+void script_keys_member(struct script_keys *proof, struct bytes name);
 
 /* Reports `#table`, and an assignment to a variable, field or element whose value was `target`. */
 void script_keys_length(struct script_keys *proof, struct script_value table);

@@ -17,9 +17,8 @@
 #include "core/value/hash_internal.h"
 
 enum {
-    SET_ROW_WIDTH = 3,         /* elements per member of a listpack with TTLs (I3) */
-    SET_ROW_EXTRA_BYTES = 4,   /* the empty value and the expiry of a row that does not expire */
-    SET_CONVERSION_BYTES = 16, /* an estimate of what each member gains in a larger encoding */
+    SET_ROW_WIDTH = 3,       /* elements per member of a listpack with TTLs (I3) */
+    SET_ROW_EXTRA_BYTES = 4, /* the empty value and the expiry of a row that does not expire */
 };
 
 /* ---- members ---- */
@@ -339,18 +338,6 @@ static inline bool has_room_for(const unsigned char *lp, size_t count, struct by
            listpack_fits(lp, text.len, 1);
 }
 
-size_t set_conversion_bytes(struct set set, const struct set_member *member, const struct set_rules *rules) {
-    char scratch[NUM_INT_TEXT_MAX];
-    int64_t number;
-    size_t count = set_count(set);
-    if (set.encoding == SET_INTSET && count < intset_max(rules) && set_member_is_number(member, &number))
-        return intset_widening_bytes(set.object, number);
-    if (set_is_table(set) || (set.encoding != SET_INTSET &&
-                              has_room_for(set.object, count, set_member_bytes(member, scratch), rules)))
-        return 0;
-    return set_has(set, member) ? 0 : count * SET_CONVERSION_BYTES;
-}
-
 static enum set_added add_to_listpack(struct set *set, const struct set_member *member,
                                       const struct set_rules *rules, struct listpack_finder *finder) {
     char scratch[NUM_INT_TEXT_MAX];
@@ -477,12 +464,6 @@ void set_enable_ttls(struct entry *e, const struct hash_limits *limits) {
         }
     }
     entry_set_object(e, SET_TABLE_TTL, set.object);
-}
-
-size_t set_ttl_encoding_bytes(struct set set) {
-    if (set_has_ttls(set) || set_is_table(set))
-        return 0;
-    return set_count(set) * (set.encoding == SET_INTSET ? SET_CONVERSION_BYTES : SET_ROW_EXTRA_BYTES);
 }
 
 /* ---- value_ops ---- */

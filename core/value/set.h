@@ -164,10 +164,6 @@ ATTR_MUST_USE static inline enum set_added set_add(struct set *set, const struct
     return set_add_with(set, member, rules, NULL);
 }
 
-/* Estimates by how many bytes the present members would grow if `member` were added, because the set would change its
- * encoding or widen its integers. Returns 0 if that would not happen. */
-size_t set_conversion_bytes(struct set set, const struct set_member *member, const struct set_rules *rules);
-
 /* Removes a member. Returns false if it was not present. */
 bool set_remove(struct set *set, const struct set_member *member);
 
@@ -192,9 +188,6 @@ struct entry *set_new_ttl_entry(struct bytes key);
 
 /* Switches the entry's set to a TTL encoding, unless it has one. O(1) for a table. */
 void set_enable_ttls(struct entry *e, const struct hash_limits *limits);
-
-/* Estimates how many bytes set_enable_ttls would add. */
-size_t set_ttl_encoding_bytes(struct set set);
 
 /* ---- validation ---- */
 

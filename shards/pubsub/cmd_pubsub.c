@@ -232,7 +232,7 @@ static uint64_t count_in_attempt(const struct exec *x, struct bytes channel, str
         shard_set_add_all(&x->undo->subscribers, &missed);
     } else {
         count = publish_txn_count(x, x->command, channel, &missed);
-        if (!shard_set_is_empty(&missed))
+        if (!shard_set_is_empty(&missed) && !x->undo->is_guard)
             undo_fail(x->undo, UNDO_NEEDS_KEY);
     }
     notify_hold_message(x->undo, x->command, channel, payload, count);
@@ -241,14 +241,14 @@ static uint64_t count_in_attempt(const struct exec *x, struct bytes channel, str
 
 /* Publishes from inside EXEC or a script, and returns the number of receivers. There are three cases:
  *
- *   - A transaction that has stopped all shards delivers directly.
- *   - An attempt keeps the message.
+ *   - A request with an undo log keeps the message.
+ *   - Any other that has stopped all shards delivers directly.
  *   - Otherwise this is a command of EXEC. It was routed to all shards that had subscribers by then (route_plan.c), and
  *     later subscribers do not get the message. */
 static uint64_t publish_nested(const struct exec *x) {
     struct shard_set missed = {{0}};
     uint64_t count = 0;
-    if (x->undo != NULL && !shard_stops_all(x->host)) {
+    if (x->undo != NULL) {
         count = count_in_attempt(x, x->argv[1], x->argv[2]);
     } else {
         count = publish_txn_count(x, x->command, x->argv[1], &missed);
@@ -410,7 +410,7 @@ static const struct scatter_gather_ops numsub_ops = {.result_bytes = sizeof(stru
                                                      .is_report = true};
 
 void cmd_pubsub_numsub(struct exec *x) {
-    if (x->undo == NULL) {
+    if (!undo_is_attempt(x->undo)) {
         scatter_gather_start_with_request(x, &numsub_ops);
         return;
     }

@@ -319,7 +319,7 @@ void tracking_end_attempt(struct shard *shard, bool is_kept) {
 
 static void tracking_note_use(struct shard *shard, struct tracking_use use, const char *name) {
     struct tracking *t = shard->tracking;
-    if (LIKELY(shard->run->undo == NULL)) {
+    if (LIKELY(shard_runner(shard)->run->undo == NULL)) {
         tracking_apply_use(shard, &use, name);
         return;
     }

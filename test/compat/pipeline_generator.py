@@ -142,8 +142,8 @@ def is_valid(pipelines):
     if any(b"SWAPDB" in args for args in commands) and any(b"TRACKING" in args for args in commands):
         return False  # Redis does not invalidate the caches
     is_full = (b"CONFIG", b"SET", b"maxmemory", b"1") in commands
-    if is_full and any(args[0] in (b"MOVE", b"SMOVE") for args in commands):
-        return False  # these get OOM once the overdraft is used up, as it is by a replication backlog (core/handlers/cmd_memory.h)
+    if is_full and any(args[0] == b"SMOVE" for args in commands):
+        return False  # it gets OOM beyond the overrun, which a replication backlog can fill (core/config/memory_policy.h)
     if (is_full and any(args[:2] == (b"CLIENT", b"PAUSE") for args in commands)
             and any(args[0].endswith(b"SUBSCRIBE") or {b"min-replicas-to-write", b"REPLICAOF"} & set(args) for args in commands)):
         return False  # OOM comes only once the pause has ended; SUBSCRIBE and a write that is refused anyway do not wait for that

@@ -134,7 +134,7 @@ static void fuzz_run(struct fuzz_server *server, int function, bool is_function,
 static void fuzz_script(struct fuzz_server *server, struct bytes text, struct buf *reply) {
     uint32_t flags;
     size_t skip;
-    (void)script_keys_prove(text, NULL);
+    (void)script_keys_prove(text, NULL, NULL);
     if (!script_flags_read(text, &flags, &skip, reply))
         return;
     int function = script_vm_compile(server->vm, bytes_of(text.ptr + skip, text.len - skip), reply);

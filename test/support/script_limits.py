@@ -31,14 +31,13 @@ def refuses_a_library(client):
 
 
 def stops_a_transaction(client):
-    copies = [("COPY", "{b}source", f"{{b}}copy{i}", "REPLACE") for i in range(20)]
-    replies = client.pipeline("MULTI", *copies, "DEL {b}source", "INCR {b}heap", "EXEC")[-1]
-    return replies[0] == 1 and "OOM" in str(replies[19]) and "an earlier write" in str(replies[20])
+    copies = [("COPY", "{b}source", f"{{b}}copy{i}", "REPLACE") for i in range(3)]
+    return "Nothing was changed" in client.pipeline("MULTI", *copies, "SETBIT {b}bits 4000000000 1", "DEL {b}source", "EXEC")[-1]
 
 
 def stops_a_script(client):
-    script = "for i = 1, 100 do redis.pcall('SETRANGE', KEYS[1] .. i, 60000, 'x') end redis.call('DEL', KEYS[1] .. 1)"
-    return "an earlier write" in str(client("EVAL", script, 1, "{b}script")) and client("EXISTS", "{b}script1") == 1
+    script = "redis.call('INCR', KEYS[1]) redis.pcall('SETBIT', KEYS[1], 4e9, 1)"
+    return "Nothing was changed" in client("EVAL", script, 1, "{b}script") and client("EXISTS", "{b}script") == 0
 
 
 def reach_maxmemory(client, free, is_stopped):
@@ -63,6 +62,6 @@ def exceed_each_limit(client):
     assert "not enough memory" in client("EVAL", "redis.call('INCR', KEYS[1]) redis.call('SET', KEYS[1], ('x'):rep(1e7))", 1, "{b}heap")
     assert client("CONFIG", "SET", "script-memory-limit", 0) == "OK"
     reach_maxmemory(client, 4 * MB, refuses_a_library)
-    reach_maxmemory(client, MB, stops_a_transaction)
-    reach_maxmemory(client, MB, stops_a_script)
+    leave_free(client, 32 * MB)
+    assert stops_a_transaction(client) and stops_a_script(client)
     assert client("CONFIG", "SET", "maxmemory", 0) == "OK"

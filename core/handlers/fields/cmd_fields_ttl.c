@@ -42,7 +42,7 @@ void cmd_fields_ttl_update_begin(struct cmd_fields_ttl_update *update, struct ke
     cmd_fields_effect_begin(&update->effect, kv, update->change->command, fields.count + EFFECT_EXTRA_ARGS);
     /* As in Redis, a time in the past also switches the hash to a TTL encoding, unless there is no memory for that. */
     if (has_ttl && kind->type == VALUE_HASH &&
-        (!update->is_past || ttl_encoding_bytes(kv->entry) <= engine_room_bytes(kv->x->engine, kv->db, 0)))
+        (!update->is_past || ttl_encoding_bytes(kv->entry) <= engine_room_bytes(kv->x->engine, kv->db)))
         hash_enable_ttls(kv->entry);
     cmd_fields_batch_begin(&update->batch, kv, CMD_FIELDS_WRITE, fields);
     if (update->is_past)

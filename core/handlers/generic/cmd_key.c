@@ -112,20 +112,6 @@ static void effect_move(struct key_view *from, struct key_view *to, bool has_new
     effect_value(to, has_new_mark);
 }
 
-/* Checks that there is memory for a longer key name, because a full server allows RENAME. The new name is stored in the
- * key's entry, and again in each of its linked keys. A large value can always get a short name, so that a client can
- * set it aside and empty it. Returns false after replying with the OOM error. */
-static bool check_room_for_name(const struct key_view *from, const struct key_view *to) {
-    enum { NEGLIGIBLE_DIVISOR = 32 };
-    if (to->key.len <= from->key.len)
-        return true;
-    uint64_t added = (to->key.len - from->key.len) * (1 + key_links_count(from->entry));
-    return (to->entry != NULL && added <= entry_bytes(to->entry)) ||
-           (to->key.len <= CMD_MEMORY_SHORT_NAME_BYTES &&
-            added <= entry_bytes(from->entry) / NEGLIGIBLE_DIVISOR) ||
-           cmd_memory_may_overdraw(from->x, added);
-}
-
 static void rename_key(struct exec *x, bool is_nx) {
     struct key_view from;
     struct key_view to;
@@ -139,7 +125,7 @@ static void rename_key(struct exec *x, bool is_nx) {
     bool is_same = bytes_equal(x->argv[1], x->argv[2]);
     bool dest_exists = is_same || key_open_write(x, x->argv[2], &to);
     bool is_renamed = !is_same && !(is_nx && dest_exists);
-    if (is_renamed && (!check_room_for_name(&from, &to) || !key_links_rename(&from, x->argv[2])))
+    if (is_renamed && !key_links_rename(&from, x->argv[2]))
         return;
     if (is_nx)
         resp_int(x->out, dest_exists ? 0 : 1);
@@ -259,9 +245,7 @@ void cmd_move(struct exec *x) {
         resp_int(x->out, 0);
         return;
     }
-    /* Under the same limit, the key needs only a slot in the other table, and may be the first key there. */
-    if (cmd_memory_has_other_limit(&to) ? !cmd_memory_may_resize(&to, entry_bytes(from.entry))
-                                        : !cmd_memory_may_overdraw(x, sizeof(struct entry *)))
+    if (cmd_memory_has_other_limit(&to) && !cmd_memory_may_resize(&to, entry_bytes(from.entry)))
         return;
     enum key_overwrite overwrite = to.entry == NULL                                 ? KEY_CREATED
                                    : entry_type(to.entry) == entry_type(from.entry) ? KEY_OVERWRITTEN

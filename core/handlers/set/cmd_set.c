@@ -11,7 +11,6 @@
 
 #include "core/base/mem.h"
 #include "core/config/sections/encodings.h"
-#include "core/handlers/cmd_memory.h"
 #include "core/handlers/scan_args.h"
 
 struct set_rules cmd_set_rules(struct exec *x) {
@@ -189,18 +188,6 @@ static void take_member(struct key_view *kv, const struct set_member *member) {
         exec_event(kv, EVENT_GENERIC, "del");
 }
 
-/* Checks that there is memory for adding the member to the destination of SMOVE. A full server allows SMOVE, because
- * workers use it to take jobs from a set. Returns false after replying with the OOM error. */
-static bool check_room(const struct key_view *to, const struct set_member *member, bool has_ttl) {
-    enum { KEY_BYTES = 64 }; /* of a small set, without its name */
-    if (to->entry == NULL)
-        return cmd_memory_may_overdraw(to->x, KEY_BYTES + to->key.len);
-    struct set_rules rules = cmd_set_rules(to->x);
-    struct set set = set_of(to->entry);
-    return cmd_memory_may_overdraw(to->x, set_conversion_bytes(set, member, &rules) +
-                                              (has_ttl ? set_ttl_encoding_bytes(set) : 0));
-}
-
 /* Looks up a member of an open set, which may be missing. An expired member is deleted as by cmd_fields_find. Of
  * *item_out, only expire_ms is valid. */
 static inline bool find_member(struct key_view *kv, const struct set_member *member,
@@ -261,8 +248,6 @@ void cmd_smove(struct exec *x) {
         return;
     }
     bool has_ttl = item.expire_ms != HASH_NO_EXPIRE;
-    if (!check_room(&to, &member, has_ttl))
-        return;
     if (has_ttl || (to.entry != NULL && hash_has_ttls(to.entry))) {
         move_with_ttls(&to, &member, item.expire_ms);
         return;

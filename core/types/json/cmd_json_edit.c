@@ -5,7 +5,6 @@
 #include "core/types/json/cmd_json.h"
 
 #include "core/base/min_max.h"
-#include "core/handlers/cmd_memory.h"
 
 #include "core/types/json/errors.def"
 
@@ -441,7 +440,6 @@ static bool compute_all(struct edit *e) {
     const struct json_value *operand = json_doc_root(e->values[0]);
     if (!json_value_is_number(operand))
         return json_reply_error(change->call.x, REPLY_ERR_JSON_WANTS_NUMBER);
-    int64_t growth = 0;
     for (size_t i = 0; i < change->count; i++) {
         e->current = change->order[i];
         if (!compute(e, i,
@@ -449,13 +447,8 @@ static bool compute_all(struct edit *e) {
                                                         : chosen_value(e, i),
                      operand))
             return false;
-        growth += (int64_t)json_value_bytes(result_of(e, e->current)) -
-                  (int64_t)json_value_bytes(chosen_value(e, i));
     }
-    /* These commands are allowed at maxmemory, so that a single counter keeps working: it may use the overdraft. A
-     * command that makes many numbers larger needs free memory. */
-    return growth <= 0 || (change->count == 1 ? cmd_memory_may_overdraw(change->call.x, (uint64_t)growth)
-                                              : cmd_memory_may_grow(change->call.x, (uint64_t)growth));
+    return true;
 }
 
 static bool apply_number(struct edit *e, const struct json_place *place,

@@ -7,7 +7,6 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/handlers/cmd_memory.h"
 
 #include "core/types/stream/errors.def"
 
@@ -216,21 +215,6 @@ struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct st
     }
     c->seen_ms = now_ms;
     return c;
-}
-
-size_t cmd_stream_new_consumer_bytes(const struct stream *s, const struct stream_group *g,
-                                     struct bytes name) {
-    enum { ENTRIES_PER_CONSUMER = 64 }; /* keeps the exempt consumers smaller than the entries */
-    bool is_exempt = g->consumers.count <= s->length / ENTRIES_PER_CONSUMER / s->groups.count &&
-                     name.len <= CMD_MEMORY_SHORT_NAME_BYTES;
-    return is_exempt || stream_find_consumer(g, name) != NULL ? 0 : sizeof(struct stream_consumer) + name.len;
-}
-
-size_t cmd_stream_forced_bytes(const struct stream_group *g, const struct stream_ids *ids) {
-    size_t count = 0;
-    for (size_t i = 0; i < ids->count; i++)
-        count += ordset_find(&g->pel, &ids->ids[i]) == NULL;
-    return count * CMD_STREAM_PENDING_BYTES;
 }
 
 /* ---- effects ---- */

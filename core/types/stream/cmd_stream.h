@@ -127,20 +127,6 @@ static inline void cmd_stream_spend_lookup(const struct key_view *kv) {
     exec_spend_unstoppable(kv->x, CMD_STREAM_SEEK_WORK + (int64_t)s->groups.count * CMD_ELEMENT_WORK);
 }
 
-/* About how much memory a new PEL entry takes, with its items in the consumer's PEL and in the order by time. */
-enum {
-    CMD_STREAM_PENDING_BYTES =
-        sizeof(struct stream_pending) + sizeof(struct stream_id) + sizeof(struct stream_delivery),
-};
-
-/* The memory that cmd_stream_touch_consumer would add to the group `g` of `s`; 0 if the consumer exists. A consumer
- * with a short name is also free while the group has few consumers for the length of the stream. That lets new workers
- * start consuming on a server that has reached maxmemory. */
-size_t cmd_stream_new_consumer_bytes(const struct stream *s, const struct stream_group *g, struct bytes name);
-
-/* The memory of the PEL entries that the option FORCE may create for these IDs. */
-size_t cmd_stream_forced_bytes(const struct stream_group *g, const struct stream_ids *ids);
-
 /* Batches new and updated PEL entries into XCLAIM effects. */
 struct stream_claims {
     struct key_view *kv;

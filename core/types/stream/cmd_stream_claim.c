@@ -5,7 +5,6 @@
 #include "core/types/stream/cmd_stream.h"
 
 #include "core/base/min_max.h"
-#include "core/handlers/cmd_memory.h"
 
 enum {
     AUTOCLAIM_COUNT = 100, /* default COUNT of XAUTOCLAIM */
@@ -127,10 +126,6 @@ static bool read_claim_options(struct exec *x, int i, struct claim *c, struct st
 
 static void claim_ids(struct claim *c, const struct stream_ids *ids, struct stream_id last) {
     struct exec *x = c->kv->x;
-    size_t forced_bytes = c->is_force ? cmd_stream_forced_bytes(c->group, ids) : 0;
-    if (!cmd_memory_may_overdraw(x, cmd_stream_new_consumer_bytes(cmd_stream(c->kv), c->group, x->argv[3]) +
-                                        forced_bytes))
-        return;
     bool is_moved = stream_id_compare(last, c->group->last_id) > 0;
     if (is_moved)
         c->group->last_id = last;
@@ -222,8 +217,7 @@ void cmd_xautoclaim(struct exec *x) {
     if (!read_autoclaim(x, &c, &at, &count))
         return;
     c.group = cmd_stream_group_of(&kv);
-    if (c.group == NULL ||
-        !cmd_memory_may_overdraw(x, cmd_stream_new_consumer_bytes(cmd_stream(&kv), c.group, x->argv[3])))
+    if (c.group == NULL)
         return;
     /* The cursor comes first in the reply but is known last, so buffer the entries. */
     struct resp_out *reply = x->out;

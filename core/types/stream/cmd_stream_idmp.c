@@ -2,7 +2,6 @@
  *
  * A message with an idempotent ID (iid) is propagated as a plain XADD followed by an XIDMPRECORD that records the
  * iid. A duplicate message is neither added nor propagated. */
-#include "core/handlers/cmd_memory.h"
 #include "core/types/stream/cmd_stream.h"
 #include "core/types/stream/stream_idmp.h"
 
@@ -104,8 +103,6 @@ void cmd_xcfgset(struct exec *x) {
     if (!key_check_type(&kv, VALUE_STREAM) || !read_config(x, &args))
         return;
     struct stream *s = cmd_stream(&kv);
-    if (s->idmp == NULL && !cmd_memory_may_grow(x, sizeof *s->idmp))
-        return;
     int64_t duration_s = s->idmp == NULL ? STREAM_IDMP_DURATION_S : s->idmp->duration_s;
     uint64_t max_size = s->idmp == NULL ? STREAM_IDMP_MAX_SIZE : s->idmp->max_size;
     stream_idmp_configure(s, args.duration_s == 0 ? duration_s : args.duration_s,

@@ -5,7 +5,6 @@
 #include "core/types/stream/cmd_stream.h"
 
 #include "core/base/min_max.h"
-#include "core/handlers/cmd_memory.h"
 
 /* ---- XACK ---- */
 
@@ -196,8 +195,7 @@ void cmd_xnack(struct exec *x) {
     cmd_stream_ids_init(&ids);
     (void)key_open_write(x, x->argv[1], &kv);
     struct stream_group *g = cmd_stream_group_of(&kv);
-    if (g != NULL && (!read_nack(x, &args, &ids) ||
-                      (args.is_force && !cmd_memory_may_overdraw(x, cmd_stream_forced_bytes(g, &ids)))))
+    if (g != NULL && !read_nack(x, &args, &ids))
         g = NULL;
     for (size_t i = 0; g != NULL && i < ids.count; i++) {
         struct stream_id id = ids.ids[i];

@@ -4,19 +4,10 @@
  * XGROUP SETID, never verbatim.
  *
  * XREAD and XREADGROUP validate all streams before serving any, so they open each key twice; only the first time counts
- * a hit or miss. Blocked clients are served by running the same handlers again.
- *
- * A server at maxmemory must let consumers work off a stream, but the entries of the pending entries list (PEL) can
- * take many times the memory of their messages. XREADGROUP therefore delivers only as many new messages as fit into the
- * overdraft, the small amount by which such commands may exceed maxmemory (core/handlers/cmd_memory.h). A consumer
- * without pending messages always gets one.
- *
- * New consumers take from the overdraft too, so a full server admits only a few. Workers that restart under their
- * old names need no room for them. */
+ * a hit or miss. Blocked clients are served by running the same handlers again. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/exec/lent.h"
-#include "core/handlers/cmd_memory.h"
 #include "core/types/stream/cmd_stream.h"
 
 /* ---- XRANGE ---- */
@@ -240,9 +231,7 @@ static bool read_stream(struct exec *x, const struct read_args *args, int i, str
 struct read_reply {
     size_t mark;
     size_t served;
-    uint64_t entries;    /* total over all streams */
-    uint64_t room_bytes; /* XREADGROUP: the memory that new consumers and PEL entries may still take */
-    bool lacks_memory;   /* a stream has been skipped because room_bytes was too small */
+    uint64_t entries; /* total over all streams */
 };
 
 /* True if MAXCOUNT and MAXSIZE allow another entry. The first entry is always allowed, or a large one could never be
@@ -422,48 +411,21 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
     return count;
 }
 
-/* The number of new messages whose PEL entries fit into the remaining memory. It is at least 1 for a consumer without
- * pending messages. */
-static uint64_t count_fitting(const struct read_args *args, const struct stream_consumer *c,
-                              const struct read_reply *reply) {
-    uint64_t count = args->is_noack ? UINT64_MAX : reply->room_bytes / CMD_STREAM_PENDING_BYTES;
-    return count == 0 && c->pel.count == 0 ? 1 : count;
-}
-
-static void take_room(struct read_reply *reply, uint64_t bytes) {
-    reply->room_bytes -= MIN_OF(bytes, reply->room_bytes);
-}
-
-/* Takes the memory of the index by time, which the first CLAIM of a group builds. Returns false if it does not fit. */
-static bool take_room_for_claim(const struct stream_group *g, struct read_reply *reply) {
-    uint64_t bytes = g->has_by_time ? 0 : g->pel.count * sizeof(struct stream_delivery);
-    if (bytes > reply->room_bytes) {
-        reply->lacks_memory = true;
-        return false;
-    }
-    take_room(reply, bytes);
-    return true;
-}
-
 /* Serves the ID ">": idle messages if CLAIM is given, then new ones. */
 static void serve_claimable_and_new(struct key_view *kv, const struct read_args *args, struct stream_group *g,
                                     struct stream_consumer *c, struct read_reply *reply) {
     struct exec *x = kv->x;
     const struct stream *s = cmd_stream(kv);
     bool has_new = s->length > 0 && stream_id_compare(stream_last_entry_id(s), g->last_id) > 0;
-    const struct stream_delivery *due = args->has_claim && take_room_for_claim(g, reply)
-                                            ? find_claimable(kv, g, NULL, exec_now_ms(x) - args->min_idle_ms)
-                                            : NULL;
-    uint64_t fitting = has_new ? count_fitting(args, c, reply) : 0;
-    reply->lacks_memory |= has_new && fitting == 0;
-    if (fitting == 0 && due == NULL)
+    const struct stream_delivery *due =
+        args->has_claim ? find_claimable(kv, g, NULL, exec_now_ms(x) - args->min_idle_ms) : NULL;
+    if (!has_new && due == NULL)
         return;
     begin_stream(x, reply, kv->key);
     size_t mark = resp_defer(x->out);
     uint64_t count = due != NULL ? serve_claimable(kv, args, g, c, due, reply) : 0;
-    uint64_t max = args->count != 0 ? MIN_OF(args->count - count, fitting) : fitting;
-    uint64_t new_count = max != 0 ? serve_new(kv, args, g, c, max, reply) : 0;
-    take_room(reply, args->is_noack ? 0 : new_count * CMD_STREAM_PENDING_BYTES);
+    uint64_t max = args->count != 0 ? args->count - count : UINT64_MAX;
+    uint64_t new_count = has_new && max != 0 ? serve_new(kv, args, g, c, max, reply) : 0;
     resp_defer_array(x->out, mark, count + new_count);
 }
 
@@ -475,12 +437,6 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
     kv.is_metadata_only = true;
     cmd_stream_spend_lookup(&kv);
     struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
-    size_t consumer_bytes = cmd_stream_new_consumer_bytes(cmd_stream(&kv), g, x->argv[args->group_at + 1]);
-    if (consumer_bytes > reply->room_bytes) {
-        reply->lacks_memory = true;
-        return;
-    }
-    take_room(reply, consumer_bytes);
     struct stream_consumer *c = cmd_stream_touch_consumer(&kv, g, x->argv[args->group_at + 1]);
     uint64_t changes = *effect_dirty_counter(&kv);
     size_t served = reply->served;
@@ -555,7 +511,7 @@ static void read_streams_of(struct exec *x, bool is_group) {
     enum { FROMS_INLINE = 8 };
     struct read_args args = {.is_group = is_group};
     struct read_from inline_items[FROMS_INLINE];
-    struct read_reply reply = {.room_bytes = is_group ? cmd_memory_room_with_overdraft(x) : 0};
+    struct read_reply reply = {};
     if (!read_xread_args(x, &args))
         return;
     struct read_from *froms =
@@ -576,8 +532,6 @@ static void read_streams_of(struct exec *x, bool is_group) {
     }
     if (ok && reply.served > 0)
         end_reply(x, &reply);
-    else if (ok && reply.lacks_memory)
-        resp_err(x->out, REPLY_ERR_OOM);
     else if (ok && args.has_block)
         block_on_streams(x, &args, froms);
     else if (ok)

@@ -12,7 +12,6 @@
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/base/min_max.h"
-#include "core/handlers/cmd_memory.h"
 #include "core/types/timeseries/config.h"
 #include "core/types/timeseries/ts_rule.h"
 #include "core/types/timeseries/ts_value.h"
@@ -365,11 +364,6 @@ void cmd_ts_del(struct exec *x) {
         return;
     if (!can_compute_from(series, from) && !exec_is_replay(x)) {
         resp_err(x->out, REPLY_ERR_TS_DELETE_OLD);
-        return;
-    }
-    /* A deletion can make a chunk larger. Finding out encodes the chunk, so it is only done when no memory is left. */
-    if (cmd_memory_room_with_overdraft(x) == 0 && ts_series_grows_by_deleting(series, from, to)) {
-        resp_err(x->out, REPLY_ERR_OOM);
         return;
     }
     uint64_t removed = ts_series_delete(series, from, to);

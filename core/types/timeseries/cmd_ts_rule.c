@@ -13,7 +13,6 @@
  * effect if its creator loses that access. */
 #include "core/types/timeseries/cmd_ts.h"
 
-#include "core/handlers/cmd_memory.h"
 #include "core/types/timeseries/ts_rule.h"
 
 #include "core/types/timeseries/errors.def"
@@ -108,8 +107,6 @@ void cmd_ts_createrule(struct exec *x) {
     (void)key_open_write(x, x->argv[1], &source);
     (void)key_open_write(x, x->argv[2], &dest);
     if (key_links_are_followed(x) && !check_ends(&source, &dest))
-        return;
-    if (!cmd_memory_may_grow(x, 2 * sizeof(struct ts_link) + source.key.len + dest.key.len))
         return;
     cmd_ts_add_rule(&source, &dest, &rule);
     exec_event(&source, EVENT_MODULE, "ts.createrule:src");

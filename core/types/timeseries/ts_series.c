@@ -245,17 +245,6 @@ uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to) {
     return remove_range(series, MAX_OF(from, kept_from), to);
 }
 
-bool ts_series_grows_by_deleting(const struct ts_series *series, int64_t from, int64_t to) {
-    size_t at = ts_series_find_chunk(series, from);
-    const struct ts_chunk *old = at < series->chunks.count ? ts_series_chunk(series, at) : NULL;
-    if (old == NULL || from <= old->first.time || to >= old->last.time)
-        return false;
-    struct ts_chunk *chunk = encode_without(old, from, to, NULL);
-    bool is_larger = chunk->last.bits > old->last.bits;
-    mem_free(chunk);
-    return is_larger;
-}
-
 void ts_series_set_options(struct ts_series *series, const struct ts_options *options) {
     if (options->retention_ms != series->options.retention_ms)
         remove_hidden(series); /* I4 */

@@ -138,10 +138,6 @@ void ts_series_put(struct ts_series *series, struct ts_sample sample);
 /* Deletes the samples from `from` to `to`, inclusive, and returns their number. */
 uint64_t ts_series_delete(struct ts_series *series, int64_t from, int64_t to);
 
-/* True if deleting the samples from `from` to `to` would make a chunk larger. That can happen when the gap breaks a
- * regular pattern inside one chunk. O(samples of a chunk). */
-bool ts_series_grows_by_deleting(const struct ts_series *series, int64_t from, int64_t to);
-
 /* The size in bytes that the samples of a chunk need in this series. */
 uint32_t ts_series_filled_size(const struct ts_series *series, const struct ts_chunk *chunk);
 

@@ -255,9 +255,6 @@ void cmd_vsetattr(struct exec *x) {
     struct vectorset_element *element = open_element_to_write(x, &kv, &set);
     if (element == NULL)
         return;
-    size_t old_bytes = element->attribute != NULL ? element->attribute->len : 0;
-    if (x->argv[3].len > old_bytes && !cmd_memory_may_grow(x, x->argv[3].len - old_bytes))
-        return;
     if (!vectorset_try_new_attribute(x->argv[3], &attribute)) {
         cmd_reply_no_memory(x);
         return;

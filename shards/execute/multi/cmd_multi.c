@@ -183,7 +183,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     x->engine->work.query_ns = 0;
     unsigned stoppable_end = exec_find_stoppable_end(batch);
     struct nested_memory memory;
-    nested_memory_begin(&memory, x, BYTES_NONE);
+    nested_memory_begin(&memory, x, batch->may_add_much ? NESTED_MEMORY_CHECKED : NESTED_MEMORY_UNCHECKED);
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && has_run; i++) {
         struct multi_batch_item *item = &batch->items[i];
@@ -215,6 +215,11 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
             request.user = x->conn->acl_user_id;
     }
     nested_memory_end(&memory, x);
+    if (UNLIKELY(memory.cause != NULL)) { /* it has replied with an error */
+        has_run = is_last_denied = true;
+        if (batch->uses_conn)
+            x->conn->db = batch->db;
+    }
     effect_log_set_step(shard, 0);
     run_leave(&shard->run, &run);
     if (UNLIKELY(x->out->errors != 0))

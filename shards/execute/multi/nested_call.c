@@ -61,7 +61,7 @@ static enum undo_failure nested_find_lack(const struct shard *shard, const struc
                                           const struct key_ref *key) {
     if (!nested_can_access_key(shard, x, key))
         return x->lent == NULL && key->owner == shard->index ? UNDO_NEEDS_LOCK : UNDO_NEEDS_KEY;
-    bool would_block = key->needs_value && x->lent == NULL && (x->undo != NULL || x->may_retry) &&
+    bool would_block = key->needs_value && x->lent == NULL && (undo_is_attempt(x->undo) || x->may_retry) &&
                        !x->is_from_primary && keys_would_block(shard, key->db, key->name);
     return would_block ? UNDO_NEEDS_KEY : UNDO_NOT_FAILED;
 }
@@ -79,7 +79,7 @@ static bool nested_get_keys(const struct shard *shard, struct exec *x, const str
 }
 
 static bool nested_can_access_all(const struct shard *shard, const struct exec *outer) {
-    return outer->undo == NULL &&
+    return !undo_is_attempt(outer->undo) &&
            (shard_stops_all(shard) || (shard->server->shard_count == 1 && outer->lent == NULL));
 }
 
@@ -113,7 +113,7 @@ enum exec_reach nested_reach_keys(void *ctx, struct exec *x, const struct bytes 
         keys.items[i].needs_value = command_has(x->command, TRAIT_KEY_PATTERNS);
     }
     enum exec_reach reach = EXEC_REACH_HERE;
-    if (x->undo != NULL) {
+    if (undo_is_attempt(x->undo)) {
         struct undo_caller caller = {x, x->undo->callers};
         x->undo->callers = &caller;
         reach = nested_get_keys(shard, x, &keys, is_write) ? EXEC_REACH_HERE : EXEC_REACH_RETRY;
@@ -121,6 +121,9 @@ enum exec_reach nested_reach_keys(void *ctx, struct exec *x, const struct bytes 
     } else if (x->engines == NULL && (x->may_retry || !nested_can_access_all(shard, x))) {
         reach = nested_reach_alone(shard, x, &keys);
     }
+    if (x->undo != NULL && x->undo->is_guard && is_write && reach == EXEC_REACH_HERE &&
+        !undo_save_keys(x->undo, &keys))
+        reach = EXEC_REACH_RETRY;
     /* A command would conclude from a key that has been migrated that the keys are no longer linked. No key of an open
      * slot is lent. */
     bool may_be_split =
@@ -254,28 +257,23 @@ static void nested_run_here(struct shard *shard, const struct call *call, struct
     *r = sent;
 }
 
-/* Like nested_run_here, for a write under maxmemory (nested_memory.h). */
-ATTR_NOINLINE static void nested_run_limited(struct shard *shard, struct call *call, struct request *r) {
-    enum nested_memory_verdict verdict = nested_memory_admit(call->outer, r);
-    bool is_refused = verdict != NESTED_MEMORY_RUN;
-    if (LIKELY(!is_refused)) {
-        call->is_oom_out =
-            &is_refused; /* the reply cannot tell, because it may be dropped over the output limit */
-        nested_run_here(shard, call, r);
-        call->is_oom_out = NULL;
-    } else {
-        const struct reply_err *error = verdict == NESTED_MEMORY_FULL ? REPLY_ERR_OOM : REPLY_ERR_OOM_EARLIER;
-        struct resp_out out;
-        resp_out_init(&out, call->reply, r->proto);
-        resp_err(&out, error);
-        stats_record_rejected(shard, r->command, reply_err_text(error));
-    }
-    nested_memory_record(call->outer, r, is_refused);
-    struct undo *undo = call->outer->undo;
-    /* The undo log keeps what the earlier writes have deleted. The write may fit in a retry, which has no undo log. */
-    if (UNLIKELY(is_refused) && undo != NULL && shard->run->nested_memory->has_written &&
-        verdict != NESTED_MEMORY_DEPENDS)
-        undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
+/* Like nested_run_here, for a write or a message of a checked request (nested_memory.h). */
+ATTR_NOINLINE static void nested_run_checked(struct shard *shard, struct call *call, struct request *r) {
+    bool is_refused = false; /* the reply cannot tell, because it may be dropped over the output limit */
+    if (!nested_memory_before(shard, r->command, r->db))
+        return;
+    call->is_oom_out = &is_refused;
+    nested_run_here(shard, call, r);
+    call->is_oom_out = NULL;
+    if (call->outer->undo == NULL || !undo_has_failed(call->outer->undo))
+        nested_memory_after(shard, r->command, is_refused);
+}
+
+ATTR_COLD static void nested_refuse(struct shard *shard, const struct request *r, struct buf *reply) {
+    struct resp_out out;
+    resp_out_init(&out, reply, r->proto);
+    resp_err(&out, REPLY_ERR_OOM);
+    stats_record_rejected(shard, r->command, reply_err_text(REPLY_ERR_OOM));
 }
 
 static void nested_run_prepared(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
@@ -289,8 +287,11 @@ static void nested_run_prepared(struct exec *outer, const struct nested_call *ne
     r.flags &= (uint16_t)~REQUEST_IS_PART;
     r.multi = NULL;
     struct call call = {.request = &r, .reply = reply, .outer = outer, .db = nested->db};
-    if (nested_memory_applies(outer, r.command))
-        nested_run_limited(shard, &call, &r);
+    const struct nested_memory *memory = shard->run->nested_memory;
+    if (UNLIKELY(memory->lacks_room) && (r.command->flags & CMD_WRITE))
+        nested_refuse(shard, &r, reply);
+    else if (memory->mode == NESTED_MEMORY_CHECKED && nested_memory_covers(r.command))
+        nested_run_checked(shard, &call, &r);
     else
         nested_run_here(shard, &call, &r);
 }
@@ -332,6 +333,29 @@ ATTR_NOINLINE static void nested_note_time(struct exec *outer, const struct nest
     key_list_deinit(&keys);
 }
 
+/* nested_run for a checked request that is not an attempt. */
+ATTR_NOINLINE static bool nested_run_guarded(struct exec *outer, const struct nested_call *call,
+                                             struct buf *reply) {
+    struct shard *shard = outer->host;
+    const struct nested_memory *memory = shard->run->nested_memory;
+    struct undo *guard = nested_memory_guard(shard, call->command);
+    bool is_saved = true;
+    if (guard != NULL && command_may_write(call->command)) {
+        struct key_list keys;
+        key_list_init(&keys);
+        key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
+        is_saved = undo_save_keys(guard, &keys);
+        key_list_deinit(&keys);
+    }
+    outer->undo = guard;
+    if (is_saved)
+        nested_run_prepared(outer, call, reply);
+    outer->undo = NULL;
+    if (memory->has_guard && UNLIKELY(undo_has_failed(&memory->guard)) && memory->cause == NULL)
+        nested_memory_stop(shard, NULL); /* a value could not be saved */
+    return memory->cause == NULL;
+}
+
 bool nested_run(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
     const struct shard *shard = outer->host;
     struct undo *undo = outer->undo;
@@ -340,6 +364,8 @@ bool nested_run(struct exec *outer, const struct nested_call *nested, struct buf
         nested_note_time(outer, nested);
     if (undo == NULL) {
         must(outer->lent != NULL || nested_is_provided(outer, nested)); /* opening a lent key asserts it */
+        if (shard->run->nested_memory->mode == NESTED_MEMORY_CHECKED)
+            return nested_run_guarded(outer, nested, reply);
         nested_run_prepared(outer, nested, reply);
         return true;
     }

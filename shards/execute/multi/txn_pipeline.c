@@ -42,8 +42,9 @@ static bool txn_pipeline_admits(struct shard *shard, const struct request *reque
         return false;
     if (request->multi->has_several_slots && !slot_check_is_settled(shard, request))
         return false;
-    return !memory_limits_is_any_set(shard) || !(item->command->flags & (CMD_DENYOOM | CMD_MAY_WRITE)) ||
-           memory_limits_may_add(shard, request->db);
+    uint32_t flags = item->command->flags & CMD_MAY_WRITE ? CMD_DENYOOM : item->command->flags;
+    return !memory_limits_is_any_set(shard) || item->refusal != NULL ||
+           memory_limits_refusal(shard, request->db, flags) == NULL;
 }
 
 static const struct entry *txn_pipeline_find(const struct exec *x, const struct key_ref *key) {
@@ -79,10 +80,16 @@ static void txn_pipeline_run_item(struct exec *x, struct multi_batch_item *item)
     struct nested_call call = {item->command, item->argc, item->argv, &db, x->out->proto};
     const struct buf *reply = x->out->buf;
     size_t before = reply->len;
+    if (UNLIKELY(item->refusal != NULL)) {
+        resp_err(x->out, item->refusal);
+        stats_record_rejected(x->host, item->command, reply_err_text(item->refusal));
+        item->reply_bytes = reply->len - before;
+        return;
+    }
     struct nested_memory memory;
     x->engine->work.query_ns = 0;
     x->engine->work.may_stop_later = false;
-    nested_memory_begin(&memory, x, BYTES_NONE);
+    nested_memory_begin(&memory, x, NESTED_MEMORY_ALONE);
     bool has_run = nested_run_item(x, item, &call);
     nested_memory_end(&memory, x);
     item->reply_bytes = reply->len - before;

@@ -32,6 +32,7 @@
 #include "core/base/keyhash.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/memory.h"
+#include "core/exec/databases.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/txn_serve.h"
 #include "shards/execute/blocking/wait_queue.h"
@@ -180,8 +181,9 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
         return true;
     struct resp_out reply;
     resp_out_init(&reply, out, r->proto);
-    resp_err(&reply, REPLY_ERR_OOM);
-    stats_record_rejected(shard, r->command, reply_err_text(REPLY_ERR_OOM));
+    const struct reply_err *error = databases_oom_error(&shard->engine, r->db);
+    resp_err(&reply, error);
+    stats_record_rejected(shard, r->command, reply_err_text(error));
     return false;
 }
 

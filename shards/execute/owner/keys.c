@@ -180,7 +180,7 @@ ATTR_LINK_INLINE bool keys_lack_room(const struct exec *x) {
     return lacks_room;
 }
 
-ATTR_LINK_INLINE size_t keys_overdraft_bytes(const struct shard *shard) {
+ATTR_LINK_INLINE size_t keys_promoted_bytes_max(const struct shard *shard) {
     return UNLIKELY(shard->tier != NULL) ? cold_budget_command_bytes_max(shard) : 0;
 }
 

@@ -30,7 +30,7 @@ bool keys_would_block(const struct shard *shard, int db, struct bytes name);
 bool keys_lack_room(const struct exec *x);
 
 /* By how much an EXEC or script may exceed maxmemory, because the values that it has brought into RAM may double. */
-size_t keys_overdraft_bytes(const struct shard *shard);
+size_t keys_promoted_bytes_max(const struct shard *shard);
 
 /* Requests the locks with these hashes, or the shard lock if `count` is 0. Set the claim's `request` and on_ready
  * first. Borrows the claim until keys_release. on_ready is called from a later key_locks_run_ready at the earliest. */

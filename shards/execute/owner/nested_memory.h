@@ -1,91 +1,80 @@
-/* nested_memory.h: applies maxmemory to the writes inside one EXEC or script.
+/* nested_memory.h: makes an EXEC or script all or nothing under a memory limit.
  *
- * Admission judges a request only before it starts. What it will add is not known then: a script can loop, and the size
- * of a copy depends on the commands before it. So each write is checked again, against the *room* of the request:
+ * Once admitted, such a request runs to its end, as in Redis. Most can add only about what the client has sent, and are
+ * not looked at again. One that may add much more is *checked*: it runs under an undo log, and is stopped if it passes
+ * the ceiling (memory_policy.h). It is then rolled back, and replies with one error.
  *
- *   - the memory that one command may take (eviction_room_bytes), plus the overdraft (cmd_memory.h), plus the credit;
- *   - at least the credit, less what the request has added so far. Other clients therefore cannot take that part.
+ * A request that is not an attempt gets a guard (undo_log.h) at its first write or message. An attempt that passes the
+ * ceiling fails instead, and its retry decides, which stops all shards and has a guard.
  *
- * In a database with a limit of its own, that limit takes the place of maxmemory.
+ * A guard is *released*, which keeps the writes so far, in two cases. They stay even if the request is stopped later,
+ * and its error says so:
  *
- * The *credit* is 256 KiB, plus about what the arguments that the client has sent take when they are stored.
- *
- * A full server runs scripts, and transactions of commands such as DEL and RENAME. Each has a credit. Once they have
- * together added too much (eviction_has_grown_while_full), no new credit is given. A script whose source names a
- * command that adds data is then refused at its first write, so that it is not applied in part. Other scripts still
- * run, because they release locks and delete data.
- *
- * A refusal does not end a transaction, and a script can ignore it. After `SUNIONSTORE all a b` has been refused,
- * `DEL a b` would lose both sets. So later writes that may depend on a refused one are refused too:
- *
- *   in EXEC       writes that name a key of a refused command, or that name no key
- *   in a script   all writes, because a script can carry a value from any key to any other
+ *   - before a command that a rollback cannot undo, such as FLUSHALL;
+ *   - if the request adds little, but the old values in its undo log take much, as when it deletes a million keys.
  *
  * The state lives on the stack of the thread that runs the request. The caller holds the shard's baton. */
 #pragma once
 
-#include "core/exec/exec.h"
-#include "shards/runtime/request.h"
+#include "shards/request/inflight/undo_log.h"
 
 struct eviction;
-struct shard;
 
-enum { NESTED_MEMORY_KEYS_MAX = 64 }; /* if refused commands name more keys, all writes are refused */
-
-/* What the running command of an EXEC or script may add, beyond the limit of a command that runs alone. */
-struct nested_room {
-    const struct eviction *limit; /* of the command's database; under any other, it has no extra room */
-    uint64_t overdraft_bytes;     /* is treated as if it were part of maxmemory */
-    uint64_t bytes_min;           /* is allowed whatever other clients add */
-    uint64_t unseen_bytes; /* what the request has added to a limited database, beyond what the total shows */
+enum nested_memory_mode : uint8_t {
+    NESTED_MEMORY_ALONE, /* a command of a pipeline, which has the room that it has by itself */
+    NESTED_MEMORY_UNCHECKED,
+    NESTED_MEMORY_CHECKED,
 };
 
 struct nested_memory {
-    struct bytes
-        unchecked_source; /* of the running script; empty once it is known to name no command that adds */
-    uint64_t credit_bytes;
-    struct nested_room room; /* zero between two commands */
+    struct exec *x;     /* of the EXEC, or of a script outside one */
+    size_t reply_bytes; /* the length of its output at the start */
+    enum nested_memory_mode mode;
+    bool lacks_room;   /* see keys_lack_room */
+    bool has_guard;    /* `guard` is valid */
+    bool is_released;  /* writes have been kept, so there will be no guard */
+    const char *cause; /* why the request has been stopped, as an error line; else NULL */
+    /* The limit of the last write. The next fields are valid once it is set. */
+    struct eviction *limit;
+    int db;
     struct nested_growth {
-        bool is_measured;
-        int64_t start_bytes, last_bytes, largest_step_bytes;
-    } growth; /* the memory usage of the request's shards since its first write */
-    /* What the request may still add to each limited database that it has written to. Growth in lent keys, and on
-     * stopped shards, reaches the total of a database only when the request ends. */
-    struct DYNARRAY(struct nested_db_room {
-        int db;
-        int64_t left_bytes;
-    }) dbs;
-    int last_db;      /* of the last measured write */
-    bool has_written; /* a write has run */
-    bool lacks_room;  /* see keys_lack_room */
-    bool refuses_all;
-    unsigned key_count;
-    uint64_t *key_hashes; /* the keys of the refused commands */
+        int64_t start_bytes,
+            before_bytes;       /* the usage of the held shards before the first and the last write */
+        int64_t bytes_max;      /* the room that the request has found */
+        int64_t added_bytes;    /* by commands that add data, as opposed to the undo log */
+        int64_t reviewed_bytes; /* the growth when it was last compared with the room */
+    } growth;
+    struct undo guard;
 };
 
-/* Call around the commands of an EXEC or script, whose handler has `x`. Sets run.nested_memory. A script inside EXEC
- * shares the state of the transaction, and leaves `memory` unused. `source` is that of the script or of the
- * function's library, and is empty for EXEC. */
-void nested_memory_begin(struct nested_memory *memory, const struct exec *x, struct bytes source);
-void nested_memory_end(struct nested_memory *memory, const struct exec *x);
+/* Call around the commands of an EXEC or script, whose handler has `x`. A script inside EXEC shares the state of the
+ * transaction, and leaves `memory` unused. If the request has been stopped, nested_memory_end rolls it back and writes
+ * its reply. */
+void nested_memory_begin(struct nested_memory *memory, struct exec *x, enum nested_memory_mode mode);
+void nested_memory_end(struct nested_memory *memory, struct exec *x);
 
 /* Call after a wait, in which other commands have changed the shard's memory usage by `bytes`. */
 void nested_memory_exclude(struct shard *shard, int64_t bytes);
 
-/* True if the functions below must be called for this nested command. */
-bool nested_memory_applies(const struct exec *outer, const struct command *command);
+/* engine_ops.room_bytes and claim_bytes, for any command. */
+uint64_t nested_memory_room_bytes(void *ctx, int db, uint64_t allocated_bytes);
+bool nested_memory_claim(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes);
 
-enum nested_memory_verdict {
-    NESTED_MEMORY_RUN,
-    NESTED_MEMORY_FULL,    /* the command does not fit */
-    NESTED_MEMORY_DEPENDS, /* the command may depend on one that was refused */
-};
+/* The remaining functions are for a checked request. */
 
-/* Decides whether a write may run. It may free deleted values to make room. */
-enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const struct request *r);
+/* True for a write or a message. The calls of a script are covered, but not the script itself. */
+static inline bool nested_memory_covers(const struct command *command) {
+    return (command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)) &&
+           (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND);
+}
 
-/* Returns the room in `db` of the command that nested_memory_admit has let run, and zeros for any other command. */
-struct nested_room nested_memory_room(const struct shard *shard, int db);
+/* Stops the request, or makes its attempt fail. `cause` is static, and may be NULL for the ceiling. */
+void nested_memory_stop(struct shard *shard, const char *cause);
 
-/* Call after nested_memory_admit, once the write has run or has been refused, by the verdict or by its handler. */
-void nested_memory_record(const struct exec *outer, const struct request *r, bool is_refused);
+/* Call before each command of a request that is not an attempt. Returns the guard that must cover it, or NULL. */
+struct undo *nested_memory_guard(struct shard *shard, const struct command *command);
+
+/* Call around a covered command, after its keys have been saved. If the first returns false, the request has been
+ * stopped, and the command must not run. `is_refused`: the handler has replied with an OOM error. */
+bool nested_memory_before(struct shard *shard, const struct command *command, int db) ATTR_MUST_USE;
+void nested_memory_after(struct shard *shard, const struct command *command, bool is_refused);

@@ -39,6 +39,8 @@
 #include "shards/request/slots/slot_check.h"
 #include "shards/request/stats/monitor.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/memory/held_usage.h"
+#include "shards/storage/persistence/aof.h"
 #include "shards/storage/script_store/script_state.h"
 
 /* ---- where the attempt ran ---- */
@@ -135,6 +137,45 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key) {
     undo_end(undo);
     tell_observers(shard, is_kept);
     monitor_flush(shard);
+}
+
+void txn_retry_begin_guard(struct undo *undo, struct exec *x) {
+    const struct server *server = ((const struct shard *)x->host)->server;
+    undo_begin(undo, x, 0);
+    undo->is_guard = true;
+    x->undo = NULL;
+    ((struct shard *)x->host)->run->stats_undo = NULL; /* the commands count, because they do not run again */
+    if (x->engines == NULL)
+        return;
+    undo->stopped = mem_alloc_uncounted(server->shard_count * sizeof *undo->stopped);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        undo->stopped[i] = (struct undo_position){.len = aof_savepoint(server->shards[i]),
+                                                  .dirty = x->engines[i]->stats.dirty};
+}
+
+void txn_retry_end_guard(struct undo *undo) {
+    struct shard *shard = undo->x->host;
+    bool is_kept = !undo_has_failed(undo);
+    if (is_kept)
+        notify_release_held(undo);
+    else
+        undo_rollback(undo);
+    undo_end(undo);
+    if (undo->stopped == NULL) {
+        tell_observers(shard, is_kept);
+        return;
+    }
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        struct shard *stopped = shard->server->shards[i];
+        tell_observers(stopped, is_kept);
+        if (is_kept)
+            continue;
+        aof_rollback(stopped, undo->stopped[i].len);
+        stopped->engine.stats.dirty = undo->stopped[i].dirty;
+    }
+    mem_use_heap(shard->engine.heap); /* opening a key has selected its owner's heap */
+    held_usage_note_all(shard);
+    mem_free(undo->stopped);
 }
 
 /* Queues a retry on its coordinator. This may run during a visit, so routing is left to the shard's own thread. */

@@ -72,6 +72,10 @@ bool txn_retry_is_possible(const struct shard *shard);
  * and fills shard->next_retry. If it needed all keys, it also records an escalation for `key` (escalations.h). */
 void txn_retry_end_attempt(struct undo *undo, struct bytes key);
 
+/* Begin and end a guard (undo_log.h). It may begin after reads, and no retry follows its rollback. */
+void txn_retry_begin_guard(struct undo *undo, struct exec *x);
+void txn_retry_end_guard(struct undo *undo);
+
 /* Records a key that the running command, which has no undo log, needs in its retry. */
 void txn_retry_add_key(struct shard *shard, const struct exec *x, const struct key_ref *key);
 

@@ -157,7 +157,7 @@ void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t 
     struct watched_key *watched = watch_lookup(shard->watch, db, key, hash);
     if (watched == NULL)
         return;
-    if (shard->run->undo == NULL) {
+    if (shard_runner(shard)->run->undo == NULL) {
         watch_mark_dirty(watched);
     } else if (!watched->is_held) {
         watched->is_held = true;

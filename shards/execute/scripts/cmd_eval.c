@@ -24,7 +24,6 @@ static void eval_run(struct exec *x, struct script_entry *entry, struct scriptin
         return;
     call->vm = scripting->vm;
     call->function = entry->function;
-    call->source = entry->text->text;
     call->text = entry->text;
     scripting_run(x->host, &run, call);
     script_cache_end_run(entry);

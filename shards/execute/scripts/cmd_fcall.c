@@ -18,7 +18,6 @@ static void fcall_run(struct exec *x, bool is_read_only) {
     };
     call.vm = found.vm;
     call.function = found.function;
-    call.source = found.source;
     if (scripting_read_keys(x, &call, BYTES_LIT("ERR Bad number of keys provided")))
         scripting_run(x->host, &run, &call);
     functions_release(x->host, &found, run.has_changed_variables);

@@ -165,8 +165,8 @@ bool functions_find(struct shard *shard, struct bytes name, bool is_attempt,
     }
     struct cached_library *cached = entry->owner;
     const struct script_function *function = &cached->library->compiled.functions[entry->function];
-    *found_out = (struct functions_found){
-        .flags = function->flags, .name = function->name, .source = cached->library->text, .library = cached};
+    *found_out =
+        (struct functions_found){.flags = function->flags, .name = function->name, .library = cached};
     bool is_found = LIKELY(!cached_has_state(cached))
                         ? functions_use_cached(shard, found_out, entry->function, out)
                         : is_attempt || functions_use_own(shard, found_out, entry->function, out);

@@ -39,7 +39,6 @@ struct functions_found {
     int variables;        /* see script_run */
     uint32_t flags;       /* enum script_flag */
     struct bytes name;
-    struct bytes source;            /* of its library */
     struct cached_library *library; /* private */
 };
 

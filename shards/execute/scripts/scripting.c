@@ -26,8 +26,8 @@
  *   I2  An attempt publishes nothing until it commits. Its messages, keyspace events and redis.log lines wait in the
  *       undo log. Only the log lines of a long attempt are written early (script_busy.c).
  *   I3  Errors about memory and the disk apply only until the script's first write. After that it must run to its end,
- *       or its writes would stay half done. Only a script that takes too much memory is refused later: by
- *       script-memory-limit, or by maxmemory (nested_memory.h).
+ *       or its writes would stay half done. A script that would pass the ceiling of a memory limit is rolled
+ *       back (nested_memory.h).
  *
  * Reads in an attempt hide an expired key, and leave its deletion to a later command or to active expiry. A retry
  * repeats the log lines that were written early. */
@@ -40,6 +40,7 @@
 #include "core/config/sections/memory.h"
 #include "core/config/sections/scripts.h"
 #include "core/config/version.h"
+#include "core/exec/databases.h"
 #include "core/exec/lent.h"
 #include "core/os/fiber.h"
 #include "net/fieldsets.h"
@@ -135,7 +136,10 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
                               const struct command *command, struct buf *error) {
     if ((command->flags & CMD_WRITE) && effect_is_wanted(&shard->engine) && !exec_is_replay(run->x) &&
         UNLIKELY(scripting_has_too_many_effects(shard, run))) {
-        BUF_PUT_LIT(error, "ERR the script has written too much; write less, or raise script-memory-limit");
+        const char *cause = "ERR the script has written too much; write less, or raise script-memory-limit";
+        if (shard->run->nested_memory->mode == NESTED_MEMORY_CHECKED)
+            nested_memory_stop(shard, cause);
+        buf_put_bytes(error, bytes_cstr(cause));
         return true;
     }
     if (run->has_written)
@@ -149,7 +153,7 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
     }
     if (!(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM) || !scripting_is_full(shard, run))
         return false;
-    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
+    buf_put_bytes(error, reply_err_text(databases_oom_error(&shard->engine, run->db)));
     return true;
 }
 
@@ -211,7 +215,8 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
             resp_error(&out, buf_bytes(&error));
             stats_record_rejected(shard, command, buf_bytes(&error));
             buf_deinit(&error);
-            return true;
+            return shard->run->nested_memory->cause == NULL &&
+                   (run->x->undo == NULL || !undo_has_failed(run->x->undo));
         }
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
@@ -250,7 +255,7 @@ static int scripting_collate(void *ctx, const char *a, const char *b) {
 static void scripting_log(void *ctx, int level, struct bytes text) {
     const struct shard *shard = ctx;
     enum loglevel loglevel = (enum loglevel)(LOGLEVEL_DEBUG + level);
-    if (shard->run->undo != NULL)
+    if (undo_is_attempt(shard->run->undo))
         undo_hold_log_line(shard->run->undo, loglevel, text);
     else
         logger_log(&shard->server->logger, loglevel, "%.*s", (int)text.len, text.ptr);
@@ -399,7 +404,7 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
     shard->scripting->run.is_full &=
         !run->x->is_nested; /* as in Redis, admission has decided for all of EXEC */
     if (shard->scripting->run.is_full && !(run->flags & SCRIPT_ALLOW_OOM)) {
-        resp_err(out, REPLY_ERR_OOM);
+        resp_err(out, databases_oom_error(&shard->engine, run->x->db));
         return false;
     }
     return true;
@@ -504,7 +509,8 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         x->engine->work.query_ns = 0;
     script_wait_begin(shard, x);
     struct nested_memory memory;
-    nested_memory_begin(&memory, x, call->source);
+    bool adds_little = call->text != NULL && call->text->adds_little && !shard->scripting->run.is_full;
+    nested_memory_begin(&memory, x, adds_little ? NESTED_MEMORY_UNCHECKED : NESTED_MEMORY_CHECKED);
     run->spare_bytes = scripting_spare_bytes(shard);
     size_t reply_at = x->out->buf->len;
     shard->scripting->busy.script = run;
@@ -621,6 +627,13 @@ bool scripting_is_declared(struct shard *shard, const struct command *command, c
     if (command_has(command, TRAIT_CALLS_FUNCTION))
         return false;
     return has_proof(shard, scripting_find(shard, command, argv));
+}
+
+bool scripting_adds_little(struct shard *shard, const struct command *command, const struct bytes *argv) {
+    if (!command_has(command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA))
+        return false;
+    const struct script_text *text = scripting_find(shard, command, argv);
+    return text != NULL && text->adds_little;
 }
 
 /* Returns the flags (enum script_flag) of the script or function that the command runs. Returns 0 if it is unknown, or

@@ -64,7 +64,6 @@ struct scripting_call {
     const struct bytes *keys;
     int arg_count;
     const struct bytes *args;
-    struct bytes source;      /* of the script, or of the function's library */
     struct script_text *text; /* NULL: a function */
 };
 
@@ -98,6 +97,9 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
 
 /* True if the command is known to use only the keys that its arguments name. */
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv);
+
+/* True if the command runs a known script that adds little (script_keys_prove). */
+bool scripting_adds_little(struct shard *shard, const struct command *command, const struct bytes *argv);
 
 /* The command's flags (enum command_flag). If it runs a script or function with flags, CMD_WRITE, CMD_DENYOOM and
  * CMD_STALE follow those, as in Redis. */

@@ -273,7 +273,7 @@ static bool admission_memory(struct shard *shard, const struct conn *conn, const
     if (queue != NULL || own_limit == 0 || !(request->command->flags & CMD_DENYOOM) ||
         !memory_limits_apply(shard) || stats_command_bytes(request->argc, request->argv) <= own_limit)
         return queue != NULL || memory_limits_admit(shard, db, flags, error);
-    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
+    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM_DB));
     return false;
 }
 

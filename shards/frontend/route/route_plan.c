@@ -31,6 +31,7 @@
 #include "shards/request/inflight/reply.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/memory/memory_limits.h"
 
 /* A *subject* identifies a script in escalations.h, and is odd. Flipping this bit distinguishes a transaction with the
  * script from the script alone. Requests that find keys through patterns or links share one subject. */
@@ -234,6 +235,41 @@ static bool is_allowed_in_advance(const struct shard *shard, const struct reques
     return true;
 }
 
+/* The most that a command other than a script can add beyond about the size of its arguments; UINT32_MAX: unknown. */
+static uint32_t estimate_growth(const struct command *command, int argc, const struct bytes *argv) {
+    int64_t offset = 0;
+    if (!(command->flags & CMD_AMPLIFIES))
+        return 0;
+    if (command->id == COMMAND_SETBIT || command->id == COMMAND_SETRANGE) {
+        (void)num_parse_int(argv[2], &offset);
+        return (uint32_t)CLAMP(offset / (command->id == COMMAND_SETBIT ? 8 : 1), 0, UINT32_MAX);
+    }
+    if (command->group != GROUP_JSON)
+        return UINT32_MAX;
+    for (int at = 2; at < argc; at += command->id == COMMAND_JSON_MSET ? 3 : argc)
+        if (command_path_is_query(argv[at])) /* only such a path has several matches */
+            return UINT32_MAX;
+    return 0;
+}
+
+/* True if the transaction could pass the ceiling of a memory limit, so that it must be checked in one place
+ * (nested_memory.h). */
+static bool may_add_much(struct shard *shard, const struct multi_batch *batch) {
+    enum { UNCHECKED_GROWTH_BYTES_MAX = 1 << 20 };
+    uint64_t bytes = 0;
+    for (const struct multi_batch_item *item = batch->items; item < batch->items + batch->count; item++) {
+        bytes += estimate_growth(item->command, item->argc, item->argv);
+        if (bytes > UNCHECKED_GROWTH_BYTES_MAX)
+            return true;
+        if (item->command->group == GROUP_SCRIPTING && (item->command->flags & CMD_MAY_WRITE) &&
+            (!scripting_adds_little(shard, item->command, item->argv) ||
+             (batch->uses_conn && memory_limits_has_dbs(shard)) || /* SELECT may lead to a full one */
+             eviction_is_full(memory_limits_of(shard, batch->db))))
+            return true;
+    }
+    return false;
+}
+
 static void find_exec_needs(struct shard *shard, struct planned *p) {
     struct request *r = p->request;
     struct multi_batch *batch = r->multi;
@@ -269,7 +305,11 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     if (subject != 0)
         batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
     add_exec_keys(shard, needs, r);
-    if (needs->split == PLAN_ONE_PHASE && !(OPTIMIZATION(one_phase_exec) && is_allowed_in_advance(shard, r)))
+    batch->may_add_much = (batch->flags & (CMD_AMPLIFIES | CMD_MAY_WRITE)) && !batch->is_pipeline &&
+                          memory_limits_apply(shard) && !(r->flags & REQUEST_FROM_PRIMARY) &&
+                          may_add_much(shard, batch);
+    if (needs->split == PLAN_ONE_PHASE &&
+        (batch->may_add_much || !OPTIMIZATION(one_phase_exec) || !is_allowed_in_advance(shard, r)))
         needs->split = PLAN_ONE_SHARD;
     needs->watches = batch->watcher != NULL;
     needs->keeps_keys = shard->slots != NULL;

@@ -1,7 +1,7 @@
 /* route_stretch_txn.c: collects the commands of a stretch, and hands out their replies.
  *
  *   I1  A command is collected only if it would be admitted now, and needs nothing of its connection. So no error of
- *       admission arises in the transaction.
+ *       admission arises in the transaction, but for an OOM error that is known already.
  *   I2  The connection routes nothing until the transaction's reply has come, so its reply positions follow that of
  *       the transaction. */
 #include "shards/frontend/route/route_stretch_txn.h"
@@ -24,10 +24,12 @@
 #include "shards/request/slots/slot_stats.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/memory/memory_limits.h"
 
 struct stretch_txn {
     struct reply_taker taker;
     struct multi_batch *batch;
+    bool may_write;                    /* a command of the batch does */
     struct DYNARRAY(uint64_t) offsets; /* the input offset after each command */
 };
 
@@ -134,9 +136,17 @@ static bool stretch_txn_suits(const struct request *r) {
     return false;
 }
 
-/* I1. Sets r->slot_check. */
+/* Returns the OOM error of a command that a full server refuses, if no earlier one of the stretch can make room. */
+static const struct reply_err *stretch_txn_find_refusal(struct shard *shard, const struct stretch_txn *txn,
+                                                        const struct request *r) {
+    if (LIKELY(!memory_limits_is_any_set(shard)) || txn->may_write)
+        return NULL;
+    return memory_limits_refusal(shard, r->db, r->command->flags);
+}
+
+/* I1, but for a command that `is_refused` for lack of memory. Sets r->slot_check. */
 static bool stretch_txn_admits(struct shard *shard, struct conn *conn, const struct conn_request *p,
-                               struct request *r) {
+                               struct request *r, bool is_refused) {
     struct acl_request call = {ACL_CONTEXT_TOPLEVEL, p->command, p->argc, p->argv, conn->db};
     if (!acl_enforce_would_admit(shard, conn->acl_user_id, &call))
         return false;
@@ -147,7 +157,7 @@ static bool stretch_txn_admits(struct shard *shard, struct conn *conn, const str
             slot_check_admit(shard, conn, r, NULL, admission_redirect_flags(shard, conn, p), &error);
     else if (conn->options.follows_redirects)
         is_admitted = admission_check_role(shard, conn, admission_redirect_flags(shard, conn, p), &error);
-    is_admitted = is_admitted && admission_check_server(shard, conn, p, &error);
+    is_admitted = is_admitted && (is_refused || admission_check_server(shard, conn, p, &error));
     buf_deinit(&error);
     return is_admitted;
 }
@@ -155,12 +165,16 @@ static bool stretch_txn_admits(struct shard *shard, struct conn *conn, const str
 static bool stretch_txn_add(struct shard *shard, struct conn *conn, struct stretch_txn *txn,
                             const struct conn_request *p) {
     struct request r = {.command = p->command, .argc = p->argc, .argv = p->argv, .db = conn->db};
-    if (p->command == NULL || !command_arity_ok(p->command, p->argc) || !stretch_txn_suits(&r) ||
-        !stretch_txn_admits(shard, conn, p, &r))
+    if (p->command == NULL || !command_arity_ok(p->command, p->argc) || !stretch_txn_suits(&r))
         return false;
+    const struct reply_err *refusal = stretch_txn_find_refusal(shard, txn, &r);
+    if (!stretch_txn_admits(shard, conn, p, &r, refusal != NULL))
+        return false;
+    txn->may_write |= refusal == NULL && command_may_write(p->command);
     struct multi_batch *batch = txn->batch;
     multi_batch_add(batch, p->command, p->argc, p->argv, NULL);
     batch->items[batch->count - 1].slot_check = r.slot_check;
+    batch->items[batch->count - 1].refusal = refusal;
     batch->has_several_slots |= r.slot_check != 0 && r.slot_check != batch->items[0].slot_check;
     DYNARRAY_PUSH(&txn->offsets, conn_input_offset_after(conn, p));
     return true;

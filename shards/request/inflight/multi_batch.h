@@ -23,7 +23,9 @@ struct multi_batch_item {
     bool is_copy;        /* a PUBLISH that another part of a one-phase EXEC counts and propagates */
     bool is_killed;      /* a script that has been killed in an attempt, and does not run in a retry */
     uint16_t slot_check; /* in a pipeline: see struct request */
-    size_t reply_bytes;  /* the length of the reply's text, once the command has run */
+    const struct reply_err
+        *refusal;       /* in a pipeline: the OOM error with which admission has refused it, or NULL */
+    size_t reply_bytes; /* the length of the reply's text, once the command has run */
 };
 
 struct multi_batch {
@@ -45,6 +47,7 @@ struct multi_batch {
     bool has_changed;           /* a watched key has changed; set when keys are lent */
     bool publishes;             /* some command is a PUBLISH or SPUBLISH */
     bool subscribes;            /* some command changes the connection's subscriptions */
+    bool may_add_much;          /* it must be checked against the memory limits (nested_memory.h) */
     uint64_t retry_subject;     /* for escalations.h, if a command may need a retry; else 0 */
     int64_t clock_us;           /* the Unix time at which to run the transaction; 0: the shard's time */
 

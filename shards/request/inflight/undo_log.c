@@ -30,7 +30,6 @@ struct undo_key {
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     struct shard *shard = x->host;
     const struct engine *engine = x->engine;
-    dcheck(x->engines == NULL);
     *undo = (struct undo){.x = x,
                           .subject = subject,
                           .position = {engine->effects.len, engine->effects_db, engine->stats.dirty},
@@ -87,13 +86,20 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
     }
     undo->bytes +=
         bytes + cold_expanded_bytes(kv->entry); /* an attempt cannot compress what it has promoted */
+    if (undo->is_guard && UNLIKELY(key_engine(kv)->may_have_stubs))
+        undo->cold_bytes += MAX_OF(cold_expanded_bytes(kv->entry),
+                                   key_size_as_stored(key_engine(kv), kv->entry).device_bytes);
     key->copy = entry_dup(kv->entry, kv->key);
-    key->pin = cold_pin(undo->x->engine, key->copy);
+    key->pin = cold_pin(key_engine(kv), key->copy);
     return key->copy != NULL;
 }
 
 static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
-    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = ref->db};
+    const struct undo_key *last = undo->last;
+    if (last != NULL && last->db == ref->db && bytes_equal(undo_name(last), ref->name))
+        return true; /* as in most loops */
+    struct exec x = {
+        .engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent, .db = ref->db};
     struct key_view kv;
     /* An expired key must be restored too, because a rollback discards its DEL effect. */
     if (!key_open_no_effects(&x, ref->name, &kv))
@@ -105,11 +111,13 @@ static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
     if (ref->name.len != 0)
         memcpy(key->name, ref->name.ptr, ref->name.len);
     undo->bytes += sizeof *key + ref->name.len;
-    if (undo->bytes > UNDO_BYTES_MAX || (kv.entry != NULL && !undo_save_value(undo, key, &kv))) {
+    if ((undo->bytes > UNDO_BYTES_MAX && !undo->is_guard) ||
+        (kv.entry != NULL && !undo_save_value(undo, key, &kv))) {
         mem_free(key);
         return false;
     }
     hashtable_add(&undo->keys, &key->node);
+    undo->last = key;
     return true;
 }
 
@@ -117,6 +125,8 @@ bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count && !undo_has_failed(undo); i++)
         if (!undo_save_key(undo, &keys->items[i]))
             undo_fail(undo, UNDO_NEEDS_ROOM);
+    if (UNLIKELY(undo->x->engines != NULL))
+        mem_use_heap(undo->x->engine->heap); /* opening a key has selected its owner's heap */
     return !undo_has_failed(undo);
 }
 
@@ -128,13 +138,15 @@ bool undo_may_hold_messages(struct undo *undo) {
 
 /* Restores the saved values. All keys are deleted first, because a large value may have been renamed to any of them. */
 static void undo_restore_keys(struct undo *undo) {
-    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent};
+    struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
     struct key_view kv;
     for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
         const struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
         x.db = key->db;
         if (key_open_write(&x, undo_name(key), &kv))
             key_delete(&kv);
+        if (x.engines != NULL) /* a stopped shard may have indexed the new value during txn_global_yield */
+            effect_signal_modified(&kv);
     }
     for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
         struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
@@ -175,7 +187,7 @@ void undo_write_log_lines(struct undo *undo) {
 }
 
 void undo_shift_effects(struct undo *undo, size_t bytes) {
-    if (undo->x->lent != NULL)
+    if (undo->x->lent != NULL || undo->x->engines != NULL)
         return; /* the attempt's effects are not in the shard's buffer */
     must(undo->position.len >= bytes);
     undo->position.len -= bytes;
@@ -198,6 +210,8 @@ static void undo_effects(const struct undo *undo) {
     struct engine *engine = undo->x->engine;
     struct lent_set *lent = undo->x->lent;
     effect_log_rollback(undo->x->host, undo->repl_savepoint);
+    if (undo->x->engines != NULL)
+        return; /* see undo.stopped */
     if (lent == NULL) {
         engine->effects.len = undo->position.len;
         engine->effects_db = undo->position.db;
@@ -214,7 +228,8 @@ static void undo_effects(const struct undo *undo) {
 
 void undo_rollback(struct undo *undo) {
     dcheck(undo_has_failed(undo));
-    undo_output(undo);
+    if (!undo->is_guard)
+        undo_output(undo);
     if (!INJECTED(NO_ROLLBACK))
         undo_restore_keys(undo);
     undo->messages.len = 0; /* including events caused by the rollback */

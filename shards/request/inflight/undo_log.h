@@ -4,6 +4,10 @@
  * borrowed is recalled (txn_borrow.h). It may already have written by then. The undo log restores the keys, and the
  * request is retried (txn_retry.h).
  *
+ * A *guard* is an undo log of a request that is no attempt: it has all its keys, is never retried, and may have stopped
+ * all shards. It is rolled back only for lack of memory (nested_memory.h), which is also the only limit on its size.
+ * The request's own struct exec does not point to it, but those of the commands that it covers do.
+ *
  * Each value is saved before the first write to it. A small one is copied. A large one gets an undo buffer
  * (core/value/entry_undo.h), so the commit and the rollback take time proportional to the changes.
  *
@@ -49,8 +53,11 @@ struct undo {
     struct txn_borrow *borrower;       /* NULL: the attempt has a fixed set of keys */
     const struct undo_caller *callers; /* innermost first */
     struct hashtable keys;             /* the saved values */
+    const struct undo_key *last;       /* the newest of them, or NULL */
     size_t bytes;                      /* the memory of the saved keys and copies */
+    size_t cold_bytes;                 /* what the saved cold values take when they are promoted */
     enum undo_failure failure;
+    bool is_guard;
     bool is_killed; /* the latest script has been killed, so it must not run again */
     /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */
     struct buf messages;
@@ -61,6 +68,8 @@ struct undo {
         int db;         /* the selected database at the end of the effects */
         uint64_t dirty; /* the count of changes */
     } position;
+    /* For a guard with all shards stopped: each one's aof_savepoint and changes, which txn_retry_end_guard restores. */
+    struct undo_position *stopped;
     struct stats_undo stats_undo; /* undo records of command statistics (stats.h) */
     struct buf log_lines;         /* held by undo_hold_log_line */
     /* The engine's counters without the attempt's part. While the attempt is suspended: that part. */
@@ -76,6 +85,10 @@ struct undo {
 /* Starts an undo log before the first write or reply, and sets x->undo and run.undo. Borrows `x` until undo_end.
  * The attempt runs on this shard's keys, or on lent keys that have no effects yet. */
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject);
+
+static inline bool undo_is_attempt(const struct undo *undo) {
+    return undo != NULL && !undo->is_guard;
+}
 
 /* Call around the time in which a borrower's runs are switched out (run_switch), and other commands are counted. */
 void undo_suspend(struct undo *undo);
@@ -108,7 +121,8 @@ void undo_write_log_lines(struct undo *undo);
 /* Records that `bytes` were removed from the front of the shard's effects buffer. */
 void undo_shift_effects(struct undo *undo, size_t bytes);
 
-/* Undoes all writes of a failed attempt, and discards its reply, effects and held messages. Call undo_end next. */
+/* Undoes all writes of a failed attempt, and discards its effects, its held messages and, unless it is a
+ * guard, its reply. Call undo_end next. */
 void undo_rollback(struct undo *undo);
 
 /* Frees the saved values, and discards the statistics of a failed attempt. x->undo is NULL again. */

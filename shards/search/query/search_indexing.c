@@ -103,7 +103,7 @@ static bool may_be_lent(void *ctx, uint64_t hash) {
 }
 
 static bool may_roll_back(void *ctx) {
-    return ((const struct shard *)ctx)->run->undo != NULL;
+    return shard_runner(ctx)->run->undo != NULL;
 }
 
 static bool may_scan(void *ctx, bool is_loaded) {

@@ -72,21 +72,6 @@ static bool shard_may_call(void *ctx, int db, int argc, const struct bytes *argv
     return acl_enforce_is_allowed(shard, shard->run->request->user, &request);
 }
 
-static uint64_t shard_room_bytes(void *ctx, int db, uint64_t overdraft_bytes, uint64_t allocated_bytes) {
-    struct nested_room nested = nested_memory_room(ctx, db);
-    uint64_t bytes =
-        memory_limits_room_bytes(ctx, db, MAX_OF(overdraft_bytes, nested.overdraft_bytes), allocated_bytes);
-    return MAX_OF(bytes - MIN_OF(bytes, nested.unseen_bytes), nested.bytes_min);
-}
-
-static bool shard_claim_bytes(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes) {
-    struct nested_room nested = nested_memory_room(ctx, db);
-    if (nested.unseen_bytes != 0 && bytes > shard_room_bytes(ctx, db, 0, allocated_bytes))
-        return false;
-    return memory_limits_claim(ctx, db, bytes, allocated_bytes, nested.overdraft_bytes) ||
-           bytes <= nested.bytes_min;
-}
-
 static bool shard_is_other_shard(void *ctx) {
     const struct shard *shard = ctx;
     return !port_request_covers(shard->run->request, shard->index);
@@ -138,8 +123,8 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_ambiguous_write = loading_note_ambiguous_write,
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
-        .room_bytes = shard_room_bytes,
-        .claim_bytes = shard_claim_bytes,
+        .room_bytes = nested_memory_room_bytes,
+        .claim_bytes = nested_memory_claim,
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,
         .may_call = shard_may_call,

@@ -53,7 +53,6 @@ enum {
     EVICTION_SLACK_BYTES_UNLIMITED = 4 << 20, /* the slack of all shards together without a limit */
     EVICTION_SLACK_BYTES_MIN = 512,
     EVICTION_SLACK_BYTES_MAX = 1 << 20,
-    EVICTION_GROWTH_BYTES_MIN = 4 << 20,
 };
 
 ATTR_LINK_INLINE int64_t eviction_used_bytes(const struct eviction *eviction) {
@@ -317,31 +316,8 @@ void eviction_configure(struct eviction *eviction, uint64_t limit) {
     size_t slack = server_budget_share(eviction->shard->server, all_slack, EVICTION_SLACK_BYTES_MIN);
     eviction->slack_bytes = MIN_OF(slack, EVICTION_SLACK_BYTES_MAX);
     eviction_publish(eviction);
-    if (limit != before) {
+    if (limit != before)
         eviction->inherited_bytes = eviction_total_bytes(eviction);
-        atomic_store_explicit(&eviction->shared->full_bytes, 0, memory_order_relaxed);
-    }
-}
-
-/* Updates full_bytes, and returns by how much the total exceeds it. Data that is being loaded is not growth. */
-static uint64_t eviction_note_fullness(struct eviction *eviction) {
-    atomic_uint_fast64_t *lowest = &eviction->shared->full_bytes;
-    uint64_t total = eviction_fits(eviction, 0) || gate_is_loading(eviction->shard->server)
-                         ? 0
-                         : eviction_total_bytes(eviction);
-    uint64_t before = atomic_load_explicit(lowest, memory_order_relaxed);
-    if (before != 0 && total >= before)
-        return total - before;
-    if (total != before)
-        atomic_store_explicit(lowest, total, memory_order_relaxed);
-    return 0;
-}
-
-bool eviction_has_grown_while_full(struct eviction *eviction) {
-    uint64_t bytes = eviction->limit_bytes / MEMORY_CEILING_DIVISOR;
-    bytes = MAX_OF(bytes, EVICTION_GROWTH_BYTES_MIN);
-    return eviction_note_fullness(eviction) >
-           (eviction->growth_bytes_max != 0 ? MIN_OF(bytes, eviction->growth_bytes_max) : bytes);
 }
 
 void eviction_tick(struct eviction *eviction) {
@@ -357,7 +333,6 @@ void eviction_tick(struct eviction *eviction) {
         (!eviction_is_possible(eviction) && eviction->ranking == NULL))
         eviction->inherited_bytes = eviction_total_bytes(eviction);
     eviction->is_new = false;
-    (void)eviction_note_fullness(eviction);
     eviction->total_at_tick = at_least_zero(eviction_load_total(eviction));
     memory_reclaim_tick(eviction);
     if (!shard->is_cron_paused)
@@ -395,7 +370,7 @@ static uint64_t eviction_accepted_bytes(const struct eviction *eviction) {
 
 /* This function publishes nothing. The total may include a value that is about to be refused, and no shard must evict
  * keys for that value. */
-uint64_t eviction_room_bytes(struct eviction *eviction, uint64_t overdraft_bytes) {
+uint64_t eviction_room_bytes(struct eviction *eviction, uint64_t raise_bytes) {
     if (!eviction_has_limit(eviction))
         return UINT64_MAX;
     uint64_t total = eviction_peek_total_bytes(eviction), limit = eviction->limit_bytes;
@@ -404,7 +379,7 @@ uint64_t eviction_room_bytes(struct eviction *eviction, uint64_t overdraft_bytes
                       (eviction->inherited_bytes > limit && eviction_victim_is_spill_offered(eviction));
     if (eviction_is_possible(eviction))
         limit = (may_shrink ? eviction_accepted_bytes(eviction) : limit) + limit / MEMORY_CEILING_DIVISOR;
-    if (ckd_add(&limit, limit, overdraft_bytes))
+    if (ckd_add(&limit, limit, raise_bytes))
         return UINT64_MAX;
     return limit > total ? limit - total : 0;
 }
@@ -426,14 +401,13 @@ static uint64_t eviction_pending_bytes(const struct eviction *eviction, uint64_t
  * A global transaction only checks: it may allocate from the heap of another shard, which would publish the same bytes
  * again. */
 bool eviction_claim(struct eviction *eviction, uint64_t bytes, uint64_t allocated_bytes,
-                    uint64_t overdraft_bytes) {
+                    uint64_t raise_bytes) {
     if (!eviction_has_limit(eviction))
         return true;
     int64_t total = atomic_load_explicit(&eviction->shared->used_bytes, memory_order_acquire);
     int64_t change;
     do {
-        uint64_t excused =
-            overdraft_bytes != 0 ? overdraft_bytes : eviction_pending_bytes(eviction, allocated_bytes);
+        uint64_t excused = raise_bytes != 0 ? raise_bytes : eviction_pending_bytes(eviction, allocated_bytes);
         if (bytes > eviction_room_bytes(eviction, allocated_bytes + excused))
             return false;
         int64_t other = eviction_used_bytes(eviction) - eviction->published_bytes - (int64_t)allocated_bytes;

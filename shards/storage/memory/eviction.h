@@ -50,7 +50,7 @@ struct eviction {
     /* For maxmemory: the part of the total that belongs to limited databases, as of the last tick. Evicting cannot free
      * it. */
     uint64_t limited_bytes;
-    uint64_t growth_bytes_max; /* lowers the threshold of eviction_has_grown_while_full; 0: no */
+    uint64_t ceiling_bytes; /* how far the ceiling is above the limit (memory_policy.h) */
     bool is_unchanged; /* for maxmemory: since it was last reviewed, only limited databases have changed */
     bool is_new;       /* no tick has come since the database got its limit, so the total may be incomplete */
     uint64_t total_at_tick;   /* the published total at the last tick */
@@ -91,8 +91,6 @@ struct eviction_shared {
     _Atomic int64_t reserved_limit, latest_limit;
     alignas(CACHE_LINE_BYTES) struct eviction *shards; /* for a database: its state on each shard; constant */
     alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
-    /* The lowest total seen since the limit was reached or changed; 0: not full. Only a hint. */
-    atomic_uint_fast64_t full_bytes;
     atomic_uint offer_period; /* in which the sleeping shards were last asked for new offers. Only a hint. */
     alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_CLASS_COUNT]; /* I4 of ranking.c */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
@@ -177,24 +175,20 @@ bool eviction_fits(struct eviction *eviction, uint64_t bytes);
 
 /* Returns the bytes that one command may add: the free memory and, if keys can be evicted, a quarter of the limit.
  * Returns UINT64_MAX if no limit applies. Commands that can add much more than the size of their arguments ask this
- * first. `overdraft_bytes` is treated as if it were part of the limit. */
-uint64_t eviction_room_bytes(struct eviction *eviction, uint64_t overdraft_bytes);
+ * first. `raise_bytes` is treated as if it were part of the limit. */
+uint64_t eviction_room_bytes(struct eviction *eviction, uint64_t raise_bytes);
 
 /* True if one command may add `bytes`, for which it has allocated `allocated_bytes` so far. Those bytes are then
  * published in advance, so that commands on other shards cannot take the same memory. The shard's next publication
- * corrects any difference from what the command has really added. `overdraft_bytes` is that of the command's
- * transaction or script, and 0 for a command that runs alone. */
+ * corrects any difference from what the command has really added. `raise_bytes` is as for eviction_room_bytes. */
 bool eviction_claim(struct eviction *eviction, uint64_t bytes, uint64_t allocated_bytes,
-                    uint64_t overdraft_bytes);
+                    uint64_t raise_bytes);
 
 /* Gives back at once what the last command has claimed but not kept. Publishes no growth. */
 void eviction_release_claim(struct eviction *eviction);
 
 /* True if the total is so far above the limit that writes must wait for eviction. */
 bool eviction_is_behind(struct eviction *eviction);
-
-/* True if the total has grown by a quarter of the limit, and at least 4 MiB, since the limit was reached. */
-bool eviction_has_grown_while_full(struct eviction *eviction);
 
 /* True if some shard can free memory, as last published. */
 bool eviction_is_possible(const struct eviction *eviction);

@@ -20,8 +20,8 @@
  *     evict.
  *
  * A limit needs maxmemory only for flash. Dictionaries, the definitions of indexes and the limit's own state count
- * only towards maxmemory. Writes from another database get OOM once they have taken this one a quarter above its
- * limit. An overrun (memory_limits.h) takes large buffers of clients, many blessed keys, or data that was there
+ * only towards maxmemory. Writes from another database get OOM once they have taken this one to its
+ * ceiling. An overrun (memory_limits.h) takes large buffers of clients, many blessed keys, or data that was there
  * before a limit was set or lowered.
  *
  *   I1  The first shard that learns of a database's limit allocates its state for all shards. Each shard sets up its
@@ -59,18 +59,13 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/ranking.h"
 
-enum {
-    LIMITS_GROWTH_DIVISOR = 2, /* of the overrun */
-};
-
 static bool limits_is_reserving(const struct shard *shard) {
     return config_memory(shard->engine.config)->maxmemory != 0 &&
            !evict_policy_is_allkeys(shard->engine.evict.policy);
 }
 
 static uint64_t limits_overrun_bytes(const struct shard *shard) {
-    return MAX_OF(config_memory(shard->engine.config)->maxmemory / MEMORY_OVERRUN_DIVISOR,
-                  (uint64_t)MEMORY_OVERRUN_BYTES_MIN);
+    return memory_policy_overrun_bytes(config_memory(shard->engine.config)->maxmemory);
 }
 
 /* ---- the life of the limits ---- */
@@ -224,10 +219,12 @@ void memory_limits_configure(struct shard *shard) {
     if (shard->limits->db_end != 0 || config_memory(config)->db_maxmemory.count != 0)
         limits_configure_dbs(shard);
     eviction_configure(shard->eviction, config_memory(config)->maxmemory);
-    /* What scripts may add to one full database must not cause an overrun for all. */
+    /* What one database takes up to its ceiling must not cause an overrun for all. */
     bool can_overrun = memory_limits_has_dbs(shard) && config_memory(config)->maxmemory != 0;
     MEMORY_LIMITS_FOR_EACH (eviction, shard)
-        eviction->growth_bytes_max = can_overrun ? limits_overrun_bytes(shard) / LIMITS_GROWTH_DIVISOR : 0;
+        eviction->ceiling_bytes =
+            MIN_OF(memory_policy_ceiling_bytes(eviction->limit_bytes),
+                   can_overrun ? limits_overrun_bytes(shard) / MEMORY_OVERRUN_PARTS : UINT64_MAX);
     if (!shard->limits->is_configured) /* at the start, all shards have the same configuration and no data */
         memory_limits_reserve(shard);
     shard->limits->is_configured = true;
@@ -384,31 +381,54 @@ bool memory_limits_may_add(struct shard *shard, int db) {
     return (eviction_is_of_server(eviction) || limits_make_room(shard)) && eviction_free_memory(eviction);
 }
 
+/* True if a full limit still admits a command with CMD_GROWS. */
+static bool limits_may_grow(const struct eviction *eviction) {
+    uint64_t overrun =
+        MIN_OF(memory_policy_overrun_bytes(eviction->limit_bytes), eviction->ceiling_bytes / 2);
+    uint64_t total = eviction_peek_total_bytes(eviction);
+    return total <= overrun || total - overrun <= eviction->limit_bytes;
+}
+
+const struct reply_err *memory_limits_refusal(struct shard *shard, int db, uint32_t flags) {
+    if (!(flags & (CMD_DENYOOM | CMD_GROWS)) || memory_limits_may_add(shard, db))
+        return NULL;
+    struct eviction *eviction = memory_limits_of(shard, db);
+    if (!(flags & CMD_DENYOOM) && limits_may_grow(eviction))
+        return NULL;
+    return eviction_is_full(eviction) ? databases_oom_error(&shard->engine, db) : REPLY_ERR_OOM;
+}
+
 bool memory_limits_admit(struct shard *shard, int db, uint32_t flags, struct buf *error) {
-    if (LIKELY(!shard->limits->is_any_set) || !(flags & CMD_DENYOOM) || memory_limits_may_add(shard, db))
-        return true;
-    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
-    return false;
+    const struct reply_err *refusal =
+        UNLIKELY(shard->limits->is_any_set) ? memory_limits_refusal(shard, db, flags) : NULL;
+    if (refusal != NULL)
+        buf_put_bytes(error, reply_err_text(refusal));
+    return refusal == NULL;
+}
+
+uint64_t memory_limits_raise_to_ceiling(const struct eviction *eviction) {
+    uint64_t own = eviction_is_possible(eviction) ? eviction->limit_bytes / MEMORY_CEILING_DIVISOR : 0;
+    return eviction->ceiling_bytes - MIN_OF(own, eviction->ceiling_bytes);
 }
 
 /* A database counts a value only once it is stored, so its total has no `allocated_bytes` to excuse. */
-uint64_t memory_limits_room_bytes(struct shard *shard, int db, uint64_t overdraft_bytes,
+uint64_t memory_limits_room_bytes(struct shard *shard, int db, uint64_t raise_bytes,
                                   uint64_t allocated_bytes) {
     struct eviction *eviction = memory_limits_of(shard, db);
     if (eviction_is_of_server(eviction))
-        return eviction_room_bytes(eviction, overdraft_bytes + allocated_bytes);
-    uint64_t bytes = eviction_room_bytes(eviction, overdraft_bytes);
-    return limits_is_overrun(shard) ? MIN_OF(bytes, overdraft_bytes) : bytes;
+        return eviction_room_bytes(eviction, raise_bytes + allocated_bytes);
+    uint64_t bytes = eviction_room_bytes(eviction, raise_bytes);
+    return limits_is_overrun(shard) ? MIN_OF(bytes, raise_bytes) : bytes;
 }
 
 bool memory_limits_claim(struct shard *shard, int db, uint64_t bytes, uint64_t allocated_bytes,
-                         uint64_t overdraft_bytes) {
+                         uint64_t raise_bytes) {
     struct eviction *eviction = memory_limits_of(shard, db);
     if (eviction_is_of_server(eviction))
-        return eviction_claim(eviction, bytes, allocated_bytes, overdraft_bytes);
+        return eviction_claim(eviction, bytes, allocated_bytes, raise_bytes);
     shard->limits->pending_dbs |=
         keyspace_db_bit(db); /* the claim must be corrected even if nothing is stored here */
-    return !limits_is_overrun(shard) && eviction_claim(eviction, bytes, 0, overdraft_bytes);
+    return !limits_is_overrun(shard) && eviction_claim(eviction, bytes, 0, raise_bytes);
 }
 
 bool memory_limits_must_wait(struct shard *shard, int db, struct conn *conn, const struct command *command,

@@ -105,16 +105,22 @@ static inline struct eviction *memory_limits_of(const struct shard *shard, int d
 /* Like eviction_free_memory for the database's limit, but also false in an overrun. */
 bool memory_limits_may_add(struct shard *shard, int db);
 
-/* Applies the limits to a command with these flags (enum command_flag), and evicts if it needs memory. Returns false
- * after appending the OOM error, without CR LF, to `error`. */
+/* Applies the limits to a command with these flags (enum command_flag), and evicts if it needs memory. Returns the OOM
+ * error, or NULL if the command may run. */
+const struct reply_err *memory_limits_refusal(struct shard *shard, int db, uint32_t flags);
+
+/* Like memory_limits_refusal, but returns false after appending the error, without CR LF, to `error`. */
 bool memory_limits_admit(struct shard *shard, int db, uint32_t flags, struct buf *error);
+
+/* The `raise_bytes` with which the room of one command reaches the limit's ceiling. */
+uint64_t memory_limits_raise_to_ceiling(const struct eviction *eviction);
 
 /* Like eviction_room_bytes and eviction_claim for the database's limit. `allocated_bytes` is what the command has taken
  * from the heap already, and is part of the result. */
-uint64_t memory_limits_room_bytes(struct shard *shard, int db, uint64_t overdraft_bytes,
+uint64_t memory_limits_room_bytes(struct shard *shard, int db, uint64_t raise_bytes,
                                   uint64_t allocated_bytes);
 bool memory_limits_claim(struct shard *shard, int db, uint64_t bytes, uint64_t allocated_bytes,
-                         uint64_t overdraft_bytes);
+                         uint64_t raise_bytes);
 
 /* Like memory_reclaim_must_wait, for maxmemory and the database's limit. */
 bool memory_limits_must_wait(struct shard *shard, int db, struct conn *conn, const struct command *command,

@@ -241,6 +241,22 @@ void aof_leave(struct shard *shard, struct aof_reservation *reservation) {
     aof__clear_effects(shard->aof);
 }
 
+size_t aof_savepoint(struct shard *shard) {
+    struct aof_reservation *reservation = shard_aof_reservation(shard);
+    if (reservation == NULL)
+        return 0;
+    aof_leave(shard, reservation);
+    return reservation->payload.len;
+}
+
+void aof_rollback(struct shard *shard, size_t savepoint) {
+    struct aof_reservation *reservation = shard_aof_reservation(shard);
+    if (reservation == NULL)
+        return;
+    aof__clear_effects(shard->aof);
+    buf_truncate(&reservation->payload, savepoint);
+}
+
 void aof_append_reserved(struct aof_reservation *reservation, struct bytes effects) {
     buf_put_bytes(&reservation->payload, effects);
 }

@@ -65,6 +65,10 @@ void aof_end_frame(struct shard *shard);
 /* Moves the effects produced since aof_end_frame to `reservation`. */
 void aof_leave(struct shard *shard, struct aof_reservation *reservation);
 
+/* Return the size of the effects for the reservation that the shard has entered, if any, and discard the later ones. */
+size_t aof_savepoint(struct shard *shard);
+void aof_rollback(struct shard *shard, size_t savepoint);
+
 /* Copies RESP-encoded effects to the end of the reservation's payload. */
 void aof_append_reserved(struct aof_reservation *reservation, struct bytes effects);
 

@@ -141,14 +141,12 @@ def test_a_command_cannot_add_much_more_than_the_limit_allows(new_server):
 @SHARDS
 def test_scripts_and_transactions_stop_at_the_limit_of_the_database_that_they_write_to(new_server, shards):
     _, other, _, queue = start(new_server, shards, maxmemory=0)
-    loop = "for i = 1, 5000 do redis.call('RPUSH', %s, string.rep('x', 4000)) end"
+    loop = "for i = 1, 1e9 do redis.call('RPUSH', %s, string.rep('x', 4000)) end"
     for client, script, keys in [(queue, loop % "KEYS[i % 2 + 1]", ["a", "b"]), (queue, loop % "'k' .. i", []),
                                  (other, f"redis.call('SELECT', {QUEUE}) " + loop % "'k' .. i", [])]:
-        assert "OOM" in client("EVAL", script, len(keys), *keys)
-        assert LIMIT / 2 < used(other, QUEUE) < LIMIT * 1.2
-        assert queue("FLUSHDB") == "OK"
+        assert "db-maxmemory" in client("EVAL", script, len(keys), *keys) and queue("DBSIZE") == 0
     fill_queue(queue)
-    assert "OOM" in other("EVAL", f"redis.call('SELECT', {QUEUE}) return redis.call('SET', 'a', 1)", 0)
+    assert "db-maxmemory" in queue("SET", "a", 1) and "db-maxmemory" in other("EVAL", f"redis.call('SELECT', {QUEUE}) return redis.call('SET', 'a', 1)", 0)
     assert queue("EVAL", "redis.call('SELECT', 0) return redis.call('SET', 'a', 1)", 0) == "OK"
     assert is_oom(other.pipeline("MULTI", ("SELECT", QUEUE), "SET a 1", "EXEC")[2]) and queue("EXISTS", "a") == 0
 
@@ -161,13 +159,12 @@ def test_exec_is_judged_by_the_databases_of_its_commands(new_server):
     assert "OOM" in cache("EXEC")
 
 
-def test_nested_commands_get_no_credit_in_another_database(new_server):
-    _, other, _, queue = start(new_server, maxmemory=0)
+def test_scripts_of_another_database_stop_at_the_ceiling_of_this_one(new_server):
+    _, other, _, queue = start(new_server, maxmemory=8 * LIMIT)
     fill_queue(queue)
-    assert other("SET", "small", "x") == "OK" and is_oom(other.pipeline("MULTI", ("MOVE", "small", QUEUE), "EXEC")[2][0])
     script = f"#!lua flags=allow-oom\nredis.call('SET', 'a', 1) redis.call('SELECT', {QUEUE}) redis.call('SET', ARGV[1], ARGV[2])"
     replies = [other("EVAL", script, 0, i, bytes(100_000)) for i in range(100)]
-    assert "OOM" in replies[-1] and used(other, QUEUE) < 2.2 * LIMIT
+    assert "OOM" in replies[-1] and used(other, QUEUE) < 1.6 * LIMIT
 
 
 def test_a_write_that_is_larger_than_the_limit_is_refused(new_server):

@@ -123,14 +123,12 @@ def test_a_short_command_is_refused_if_what_it_adds_does_not_fit(new_server, sha
         wait_until(lambda: info(client, "lazyfree_pending_objects") == 0 and info(client, "used_memory") < without_new + MB // 4)
         run(client, [("CONFIG", "SET", "maxmemory", without_new + MB // 2)])
         assert (str(client.pipeline(command)[0])[:3], client("EXISTS", "new")) == ("OOM", 0), str(command)[:40]
-        run(client, [("CONFIG", "SET", "maxmemory", without_new + MB // 4)])  # a transaction may take 384 KiB more
-        assert str(client.pipeline("MULTI", command, "EXEC")[-1][0]).startswith("OOM"), str(command)[:40]
         run(client, ["CONFIG SET maxmemory 0", command])
         limit(client, "noeviction", MB // 2)
         run(client, [command])  # it replaces a value of the same size
 
 
-@pytest.mark.parametrize("command", ["SETRANGE {} 8000000 x", "BF.RESERVE {} 0.01 6000000", "MULTI, SETBIT {} 64000000 1, EXEC"])
+@pytest.mark.parametrize("command", ["SETRANGE {} 8000000 x", "BF.RESERVE {} 0.01 6000000"])
 def test_shards_do_not_each_take_the_same_free_memory(new_server, command):
     server = new_server(shards=16)
     client = server.client()
@@ -173,20 +171,11 @@ def test_sort_counts_only_what_it_adds_to_the_list_that_it_replaces(new_server):
     assert client.do(line + "2").code == "OOM"
 
 
-def test_sort_in_a_transaction_may_use_the_overdraft(new_server):
-    """As in Redis 8.8.0."""
-    client = new_server(shards=1).client()
-    run(client, [("SETRANGE", "pad", 64 * MB, "x"), ("SET", "{a}value", "v" * 1000), ("RPUSH", "{a}list", *["value"] * 2400)])
-    limit(client, "noeviction", MB // 2)
-    assert client.pipeline("MULTI", "SORT {a}list BY nosort GET {a}* STORE {a}new", "EXEC")[-1] == [2400]
-
-
 # A document, and a call that keeps less than a megabyte.
 UNUSED_MEMORY = {
     "working memory": ([1] * 100000, ("JSON.SET", "$[*]", '"abc"')),
     "replaced values": ([{"a": "x" * 1000, "b": 1}] * 4000, ("JSON.MSET", "$[*].a", f'"{"y" * 1000}"', "{key}", "$[*].b", 2)),
     "numbers": ([0.123456789012] * 30000, ("JSON.NUMINCRBY", ".[*]", "0.12345678901234567")),
-    "a refused second array": (None, ("TOPK.RESERVE", 1000000, 800000, 1, 0.9)),
 }
 
 
@@ -197,7 +186,7 @@ def test_nothing_is_evicted_for_memory_that_a_command_does_not_keep(new_server, 
     writer, reader, (key,) = client_on(server, 1), client_on(server, 0), keys_of(1, 2)
     document, (name, *args) = UNUSED_MEMORY[case]
     run(reader, [("SET", f"filler{i}", bytes(10000), "EX", 9999) for i in range(3000)])
-    run(writer, [("JSON.SET", key, "$", json.dumps(document))] if document else [])
+    run(writer, [("JSON.SET", key, "$", json.dumps(document))])
     limit(reader, "volatile-lru", MB)
     script = "redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, 2)) for i = 1, 1e7 do end"
     writer.send("EVAL", script, 1, key, name, *[key if arg == "{key}" else arg for arg in args])
@@ -329,11 +318,10 @@ def test_indexes_that_need_little_leave_the_allowance_of_a_document_to_the_other
 
 
 @pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
-@pytest.mark.parametrize("in_transaction", [False, True])
-def test_a_definition_that_does_not_fit_is_refused_on_all_shards(new_server, in_transaction):
+def test_a_definition_that_does_not_fit_is_refused_on_all_shards(new_server):
     client = new_server(shards=4).client()
 
-    def define(*words, paths):
+    def define(*words, paths, in_transaction=False):
         command = (*words, *[word for i in range(paths) for word in ("$" + ".a" * 4000, "AS", f"a{i}", "TAG")])
         return client.pipeline("MULTI", command, "EXEC")[2][0] if in_transaction else client(*command)
 
@@ -344,6 +332,7 @@ def test_a_definition_that_does_not_fit_is_refused_on_all_shards(new_server, in_
     assert define("FT.ALTER", "i", "SCHEMA", "ADD", paths=12).code == "OOM"
     assert define("FT.ALTER", "i", "SCHEMA", "ADD", paths=3) == "OK"
     assert client("FT.SEARCH", "i", "@a2:{x}") == [0]
+    assert define("FT.CREATE", "j", "ON", "JSON", "SCHEMA", paths=12, in_transaction=True) == "OK"
 
 
 @pytest.mark.own_shards("its data makes a long task only on few shards")
@@ -365,7 +354,6 @@ def full(new_server):
     """A client of a full server with 1,000 hashes that share their names."""
     client = new_server(shards=1).client()
     run(client, (("HSET", f"h{i}", *[word for name in NAMES for word in (name, 1)]) for i in range(1000)))
-    run(client, ["VADD v VALUES 1 1 e SETATTR '{\"a\":1}'", "JSON.SET j $ [1,2,3]"])
     limit(client, "noeviction", -50000)
     return client
 
@@ -380,14 +368,6 @@ def test_deleting_fields_does_not_enlarge_shared_hashes(full, seed, command, cou
     assert info(full, "used_memory_dataset") <= before + 50000  # the first few hashes are listpacks, and may begin to share
     assert full("HKEYS", "h999") == [name.encode() for name in NAMES if name not in deleted[999]]
     assert full("HLEN", "h999") == 100 - count
-
-
-@pytest.mark.parametrize("command", ["VSETATTR v e '{\"a\":1000}'", "JSON.NUMINCRBY j $[*] 0.123456789"])
-def test_commands_that_a_full_server_allows_are_refused_where_they_would_grow(full, command):
-    assert full.do(command).code == "OOM"
-    run(full, [f"HEXPIRE h999 100 FIELDS 1 {NAMES[0]}", f"HPERSIST h999 FIELDS 1 {NAMES[0]}", "VSETATTR v e '{}'",
-               "JSON.NUMINCRBY j $[0] 1000"])
-    run(full, ["CONFIG SET maxmemory 0", command])
 
 
 def test_info_evicts_nothing_from_a_cache_with_many_databases(new_server):
@@ -493,75 +473,33 @@ def test_a_document_is_still_indexed_after_a_full_server_has_loaded_it(new_serve
     assert client.do("FT.SEARCH i * NOCONTENT") == [1, b"d"]
 
 
-IDS = [f"1-{i}" for i in range(1, 1001)]
-STREAM = [*[("XADD", "s", id, "f", 1) for id in IDS], *[("XGROUP", "CREATE", "s", group, 0) for group in range(20)]]
-SETS = [*[("SADD", f"s{i}", *range(500)) for i in range(200)], ("SADD", "jobs", "kept", "text", 1 << 40)]
-STRINGS = [("SET", i, 1) for i in range(5000)]
+SETS = [("SADD", f"s{i}", *range(500)) for i in range(200)]
 FIELDS = [f"{i:070}" for i in range(500)]  # too long for a listpack, and so for shared names
 HASHES = [("HSET", i, *[word for name in FIELDS for word in (name, 1)]) for i in range(100)]
 LONG = "n" * 50000
 
-# The data of a full server, and commands that it allows. Without a bound they would add more than the overdraft of 128 KiB.
-OVERDRAWING = {
-    "XREADGROUP": (STREAM, [("XREADGROUP", "GROUP", group, "c", "STREAMS", "s", ">") for group in range(20)] * 2),
-    "XREADGROUP with CLAIM": ([*STREAM, *[("XREADGROUP", "GROUP", group, "c", "STREAMS", "s", ">") for group in range(20)]],
-                              [("XREADGROUP", "GROUP", group, "c", "COUNT", 1, "CLAIM", 0, "STREAMS", "s", ">") for group in range(20)]),
-    "XREADGROUP's consumers": (STREAM, [("XREADGROUP", "GROUP", 0, f"{i}{LONG}", "STREAMS", "s", 0) for i in range(20)]),
-    "XAUTOCLAIM's consumers": (STREAM, [("XAUTOCLAIM", "s", 0, f"{i}{LONG}", 0, 0) for i in range(20)]),
-    "XCLAIM": (STREAM, [("XCLAIM", "s", group, "c", 0, *IDS, "FORCE", "JUSTID") for group in range(20)]),
-    "XNACK": (STREAM, [("XNACK", "s", group, "FAIL", "IDS", len(IDS), *IDS, "FORCE") for group in range(20)]),
-    **{f"SMOVE of {member}": (SETS, [("SMOVE", *keys, member) for i in range(200) for keys in (("jobs", f"s{i}"), (f"s{i}", "jobs"))])
-       for member in ("text", 1 << 40)},
-    "SMOVE to new keys": (SETS, [("SMOVE", "s0", f"{i}{LONG}", i) for i in range(20)]),
-    "RENAME": (SETS, [("RENAME", f"s{i}", f"{i}{LONG}") for i in range(20)]),
-    "RENAME to short names": (STRINGS, [("RENAME", i, f"{i:0128}") for i in range(5000)]),
-    "MOVE": (STRINGS[:250], [("MOVE", i, i) for i in range(1, 250)]),
-    "RENAME with rules": (["TS.CREATE t", *[line for i in range(20) for line in (f"TS.CREATE d{i}", f"TS.CREATERULE t d{i} AGGREGATION sum 1")]],
-                          [("RENAME", "t", LONG)]),
-    "TS.CREATERULE": ([("TS.CREATE", name) for name in (LONG, *range(20))], [("TS.CREATERULE", LONG, i, "AGGREGATION", "sum", 1) for i in range(20)]),
-    "TS.DEL": (["TS.CREATE t CHUNK_SIZE 48", *[("TS.MADD", *[word for i in range(at, at + 1000) for word in ("t", i << 36, 1)]) for at in range(0, 40000, 1000)]],
-               [("TS.DEL", "t", i << 36, i << 36) for i in range(1, 40000, 3)]),
-}
 
-
-@pytest.mark.parametrize("case", OVERDRAWING)
-def test_a_full_server_grows_by_no_more_than_the_overdraft(new_server, case):
-    client = new_server(shards=2, args={"slowlog-log-slower-than": -1, "databases": 250}).client()
-    run(client, OVERDRAWING[case][0])
-    limit(client, "noeviction", -1)
-    errors = {reply.code for reply in send(client, OVERDRAWING[case][1]) if isinstance(reply, Error)}
-    wait_until(lambda: info(client, "used_memory") < info(client, "maxmemory") + MB // 4)
-    assert errors == {"OOM"}
-
-
-def test_new_workers_can_drain_a_queue_that_is_far_over_the_limit(new_server):
-    """Redis 8.8 delivers to any new consumer on a full server. Workers often have a new name after each restart."""
-    client = new_server(shards=1).client()
-    run(client, [*[("XADD", "s", id, "f", "v" * 1000) for id in IDS], "XGROUP CREATE s g 0", "XREADGROUP GROUP g old COUNT 1 STREAMS s >"])
-    limit(client, "noeviction", -MB // 2)
-    replies = send(client, [("XREADGROUP", "GROUP", "g", f"new{i}", "STREAMS", "s", ">") for i in range(20)])
-    assert [isinstance(reply, Error) for reply in replies] == [False] * (1000 // 64) + [True] * 5
-
-
-def test_a_server_far_over_its_limit_can_be_drained(new_server):
+@pytest.mark.parametrize("limit_of", ["{}", "0 {} noeviction"])
+def test_a_full_server_runs_commands_that_need_a_little_memory_up_to_the_overrun(new_server, limit_of):
+    """Redis 8.12 runs them at any size."""
     client = new_server(shards=2).client()
-    run(client, [("SET", "large", bytes(MB)), *STREAM[:3], "XGROUP CREATE s g 0", ("SADD", "jobs", "a", *range(200)), "SADD taken c", "TS.CREATE t",
-                 "TS.MADD t 1 1 t 2 1 t 3 1", "CONFIG SET maxmemory 1"])
-    read = "XREADGROUP GROUP g c COUNT 10 BLOCK 0 STREAMS s >"
-    for id in IDS[:3]:
-        assert client.do(read) == client.do("XREADGROUP GROUP g c STREAMS s 0") == [[b"s", [[id.encode(), [b"f", b"1"]]]]]
-        assert id == IDS[2] or client.do(read).code == "OOM"
-        run(client, [f"XCLAIM s g c 0 {id} FORCE", "XAUTOCLAIM s g c 0 0", f"XACKDEL s g IDS 1 {id}"])
-    assert run(client, ["SMOVE jobs taken a", "RENAME jobs garbage:jobs", "TS.DEL t 0 2"]) == [1, "OK", 2]
+    directive = "maxmemory" if limit_of == "{}" else "db-maxmemory"
+    run(client, [("SETRANGE", "pad", 2 * MB, "x"), "XADD s 1-1 f v", "XGROUP CREATE s g 0", "SADD a 1", "JSON.SET j $ [0,0]", "TS.CREATE t", "TS.CREATE d",
+                 "VADD v VALUES 1 1 e", ("CONFIG", "SET", directive, limit_of.format(MB))])
+    commands = ["XREADGROUP GROUP g c STREAMS s >", "XCLAIM s g d 0 1-1", "XAUTOCLAIM s g e 0 0", "XNACK s g FAIL IDS 1 1-1", "XCFGSET s IDMP-MAXSIZE 5",
+                "SMOVE a b 1", "RENAME b longer", "RENAMENX longer longest", "JSON.NUMINCRBY j $[*] 0.123", "TS.DEL t 0 1",
+                "TS.CREATERULE t d AGGREGATION sum 1", 'VSETATTR v e {"a":1}']
+    run(client, commands)
+    replies = [client("XAUTOCLAIM", "s", "g", f"{i}{LONG}", 0, 0) for i in range(100)]
+    assert replies[-1].code == "OOM" and f"'{directive}'" in replies[-1]
+    run(client, [("CONFIG", "SET", directive, limit_of.format(1))])
+    assert {client.do(command).code for command in commands} == {"OOM"}
 
 
 def test_a_server_far_over_its_limit_accepts_a_ttl_for_a_key(new_server):
     """As in Redis 8.8.0. Otherwise the counter of a rate limiter would never expire."""
     client = new_server(shards=1).client()
-    run(client, [("SET", "large", bytes(MB)), "SET a 1 EX 100", "SET b 1", "SET c 1", "HSETEX h EX 100 FIELDS 1 f v", "HSET h g v",
-                 "JSON.SET j $ 0", "XADD s * f v", "CONFIG SET maxmemory 1"])
-    for command in ["JSON.NUMINCRBY j $ 0.123", "XCFGSET s IDMP-MAXSIZE 5"]:
-        assert client.do(command).code == "OOM", command
+    run(client, [("SET", "large", bytes(MB)), "SET a 1 EX 100", "SET b 1", "SET c 1", "HSETEX h EX 100 FIELDS 1 f v", "HSET h g v", "CONFIG SET maxmemory 1"])
     assert run(client, ["EXPIRE a 200", "HEXPIRE h 200 FIELDS 1 f", "EXPIRE c 0", "PERSIST a"]) == [1, [1], 1, 1]
     assert run(client, ["EXPIRE b 100", "GETEX a EX 100", "HGETEX h EX 100 FIELDS 1 g"]) == [1, b"1", [b"v"]]
 
@@ -578,7 +516,7 @@ FIRST_TTLS = {
 
 @pytest.mark.parametrize("case", FIRST_TTLS)
 def test_a_full_server_accepts_every_ttl(new_server, case):
-    """As in Redis 8.12. Together they add more than the overdraft."""
+    """As in Redis 8.12."""
     client = new_server(shards=2).client()
     run(client, FIRST_TTLS[case][0])
     limit(client, "noeviction", -1)
@@ -595,13 +533,3 @@ def test_the_buffers_of_another_client_do_not_keep_a_key_from_getting_its_ttl(ne
     assert client("EXPIRE", "first", 100) == 1
     other.pipeline(*[("GET", bytes(MB))] * 4)
     assert client.pipeline(*[("EXPIRE", key, 100) for key in keys]) == [1] * len(keys)
-
-
-def test_a_replay_is_not_limited_by_the_overdraft(new_server):
-    client = new_server(shards=2, args={"appendonly": "yes", "enable-debug-command": "yes"}).client()
-    run(client, [("SET", "large", bytes(MB)), *STREAM[:100], "XGROUP CREATE s g 0", "XREADGROUP GROUP g a COUNT 50 STREAMS s >",
-                 "XREADGROUP GROUP g b STREAMS s >", "TS.CREATE t", "TS.CREATE d", "TS.CREATERULE t d AGGREGATION sum 1", ("RENAME", "t", LONG)])
-    digest = client.do("DEBUG DIGEST")
-    run(client, ["CONFIG SET maxmemory 1", "DEBUG LOADAOF"])
-    assert client.do("XPENDING s g")[0] == 100
-    assert client.do("DEBUG DIGEST") == digest

@@ -5,7 +5,7 @@ import pytest
 
 from support.memory import growth_below
 from support.placement import keys_of
-from support.replication import DEBUG, assert_equal_data, start_replica, wait_for_replicas
+from support.replication import DEBUG, assert_equal_data, info, start_replica, wait_for_replicas
 from support.resp import Closed, Error
 from support.script_limits import MB, TEXT, described, exceed_each_limit, leave_free, library, used
 from support.server import NEWER_PEERS
@@ -118,82 +118,95 @@ def script(code):
     return [("EVAL", code, 0)]
 
 
-ADDING = {
-    "copies": ["MULTI", *[("COPY", "string", i) for i in range(60)], "EXEC"],
-    "copies on all shards": ["MULTI", *[("COPY", "string", i) for i in range(60)], "DBSIZE", "EXEC"],
-    "small commands": ["MULTI", *[("SETRANGE", f"{{a}}{i}", 60000, "x") for i in range(500)], "EXEC"],
-    "a script of copies": script("for i = 1, 60 do redis.call('COPY', 'string', i) end"),
-    "a script of small commands": script("for i = 1, 500 do redis.call('SETRANGE', i, 60000, 'x') end"),
-    "a script of SETs": script("local s = ('x'):rep(2000) for i = 1, 15000 do redis.call('SET', i, s) end"),
-    "a script with allow-oom": script("#!lua flags=allow-oom\nfor i = 1, 500 do redis.call('SETRANGE', i, 60000, 'x') end"),
-    "a script's long argument": script("return redis.call('SET', 'k', ('x'):rep(1e7))"),
+def multi(*commands):
+    return ["MULTI", *commands, "EXEC"]
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_an_admitted_transaction_or_script_runs_to_its_end(new_server, shards):
+    """As in Redis 8.12."""
+    client = new_server(shards=shards).client()
+    client.pipeline(*SET)
+    inboxes = "redis.call('SET', 'sent', 1) for i = 1, 5000 do redis.call('RPUSH', 'inbox' .. i, ('x'):rep(600)) end return 1"
+    for request, reply in [(multi("ZUNIONSTORE new 1 set", "SET current new"), [40000, "OK"]), (script(inboxes), 1)]:
+        leave_free(client, MB // 4)
+        assert client.pipeline(*request)[-1] == reply
+    assert client("DBSIZE") == 5004
+
+
+JOB = "redis.call('ZADD', KEYS[2], 0, redis.call('LPOP', KEYS[1])) redis.call('HSET', KEYS[3], 'f', 2) "
+CHANGES = ["LPOP {a}jobs", "DEL set", "HSET {a}doc f 2", "PUBLISH c lost"]
+COPIES_OF_STRING = [("COPY", "{a}string", f"{{a}}{i}") for i in range(9)]
+# Each changes some keys, and then adds more than 6 MB.
+TOO_LARGE = {
+    "EXEC on one shard": multi("LPOP {a}jobs", *COPIES_OF_STRING, "DEL {a}string"),
+    "EXEC with lent keys": multi(*CHANGES, *[("SETRANGE", i, MB, "x") for i in range(9)], "SELECT 1"),
+    "EXEC on all shards": multi("DBSIZE", *CHANGES, "SELECT 1", "SETBIT b 900000000 1", "FLUSHALL"),
+    "a script in EXEC": multi(*CHANGES, ("EVAL", "for i = 1, 1e9 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, "l", bytes(3000))),
+    "declared keys": [("EVAL", JOB + "while true do redis.pcall('APPEND', KEYS[4], ARGV[1]) end", 4, "{a}jobs", "{a}z", "{a}doc", "{a}s", bytes(30000))],
+    "computed keys": [("EVAL", JOB + "redis.call('PUBLISH', 'c', 1) for i = 1, 1e9 do redis.call('SET', i, ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(300))],
+    "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e7))", 3, "{a}jobs", "z", "{a}doc")],
 }
 
 
 @pytest.mark.parametrize("shards", [1, 4])
-@pytest.mark.parametrize("case", ADDING)
-def test_a_transaction_or_script_ends_near_maxmemory(new_server, shards, case):
-    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
-    client("SETRANGE", "string", MB // 2, "x")
-    assert "OOM" in str(client.pipeline(*ADDING[case])[-1])
-    assert 0 < used(client) < 9.5 * MB
+@pytest.mark.parametrize("limit", ["maxmemory", "db-maxmemory"])
+def test_a_transaction_or_script_that_would_pass_the_ceiling_changes_nothing(new_server, shards, limit):
+    """Beside a database with a limit, the ceiling is lowest."""
+    limits = {"maxmemory": "8mb", "db-maxmemory": "9 1mb noeviction"} if limit == "maxmemory" else {"maxmemory": "32mb", "db-maxmemory": "0 5mb noeviction"}
+    server = new_server(shards=shards, args=DEBUG | {"appendonly": "yes", "repl-diskless-sync-delay": 0, "repl-backlog-size": "16kb", "busy-reply-threshold": 1})
+    client, listener, watcher, replica = server.client(), server.client(), server.client(), start_replica(new_server, server, None)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    client.pipeline(*SET[:10], "FT.CREATE i PREFIX 1 {a}doc SCHEMA f NUMERIC", "RPUSH {a}jobs 1 2", "HSET {a}doc f 1", ("SETRANGE", "{a}string", MB, "x"),
+                    ("CONFIG", "SET", "notify-keyspace-events", "AEn", *[word for pair in limits.items() for word in pair]))
+    digest, changes = client.do("DEBUG DIGEST"), info(client, "rdb_changes_since_last_save")
+    listener("PSUBSCRIBE", "*")
+    watcher("WATCH", "{a}jobs", "set")
+    for case, request in TOO_LARGE.items():
+        reply = client.pipeline(*request)[-1]
+        assert reply.code == ("OOM" if len(request) == 1 else "EXECABORT") and "Nothing was changed" in reply, case
+        assert f"'{limit}'" in reply or case == "EXEC on all shards", case
+        assert client.pipeline("DEBUG DIGEST", "LLEN {a}jobs", "FT.SEARCH i @f:[1,1] NOCONTENT") == [digest, 2, [1, b"{a}doc"]], case
+    assert info(client, "rdb_changes_since_last_save") == changes
+    assert watcher.pipeline(*multi("PUBLISH c first"))[-1] == [1] and listener.read()[-1] == b"first"
+    wait_for_replicas(client)
+    assert_equal_data(client, replica)
+    assert client.pipeline("DEBUG LOADAOF", "DEBUG DIGEST") == ["OK", digest]
 
 
-def test_scripts_cannot_fill_a_full_server_one_after_another(new_server):
+def test_writes_that_cannot_be_undone_are_reported(new_server):
     client = new_server(shards=2, args={"maxmemory": "8mb"}).client()
-    add = "redis.call('DEL', KEYS[1]) redis.call('SETRANGE', KEYS[1], 60000, 'x')"
-    for name, code in ("add", add), ("delete", "return redis.call('DEL', KEYS[1])"):
-        client(*library(name, f"redis.register_function{{function_name='{name}', flags={{'allow-oom'}}, callback=function(KEYS) {code} end}}"))
-    assert [client("EVAL", add, 1, i) for i in range(500)][-1].code == "OOM"
-    assert used(client) < 14 * MB
-    assert client("EVAL", add, 1, 0).code == "OOM" and client("EXISTS", 0) == 1  # it is refused before its first write
-    assert client("EVAL", "redis.call('DEL', 'none') redis.call('S' .. 'ET', 'k', 1)", 0).code == "OOM"
-    assert client("EVAL", "if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('DEL', KEYS[1]) end", 1, 1) == 1
-    assert client.pipeline("FCALL add 1 2", "FCALL delete 1 2")[1] == 1
-    assert client("DEL", *range(500)) > 100
-    assert client("EVAL", add, 1, 0) is None
+    assert "cannot be undone" in client.pipeline(*multi("FLUSHALL", "SET a 1", "SETBIT b 900000000 1", "DEL a"))[-1]
+    assert client.do("KEYS *") == [b"a"]
 
 
-@pytest.mark.parametrize("shards", [1, 4])
-@pytest.mark.parametrize("move", [["MULTI", "SUNIONSTORE new set", "DEL set", "EXEC"],
-                                  ["MULTI", "SET a 1", "COPY set new", "SUNIONSTORE all new other", "DEL other", "FLUSHALL", "EXEC"],
-                                  ["MULTI", "COPY set new", *script("redis.call('DEL', 'set')"), "EXEC"],
-                                  script("redis.call('SET', 'a', 1) redis.pcall('COPY', 'set', 'new') redis.call('DEL', 'set', 'other')")],
-                         ids=["multi", "indirect", "script in multi", "script"])
-def test_the_sources_of_a_refused_copy_are_not_deleted(new_server, shards, move):
-    client = new_server(shards=shards).client()
-    client.pipeline(*SET, "SADD other x")
+def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
+    client = new_server(shards=2, args=DEBUG | {"db-maxmemory": "9 1mb noeviction"}).client()
+    client.do("DEBUG POPULATE 10000 k 500")
     leave_free(client, MB // 4)
-    assert "an earlier write" in str(client.pipeline(*move)[-1])
-    assert client.pipeline("SCARD set", "SCARD other", "EXISTS new") == [40000, 1, 0]
-
-
-def test_the_source_of_a_refused_copy_stays_if_the_reply_is_dropped(new_server):
-    server = new_server(shards=1, args={"maxmemory": "8mb", "client-output-buffer-limit": "normal 64kb 0 0"})
-    client = server.client()
-    client.pipeline(("SETRANGE", "source", 5 * MB, "x"), ("SET", "v", bytes(1000)))
-    for count in range(0, 300, 8):  # one of these lengths leaves the reply's buffer no room for the OOM error
-        with pytest.raises(Closed):
-            server.client().pipeline("MULTI", *["GETEX v"] * 140, *["PERSIST v"] * count, "COPY source copy", "DEL source", "EXEC")
-        assert client.pipeline("EXISTS source", "EXISTS copy") == [1, 0]
+    assert client("EVAL", "for i = 0, 9999 do redis.call('EXPIRE', 'k:' .. i, 100) end return redis.call('SET', 'done', 1)", 0) == "OK"
 
 
 @pytest.mark.parametrize("shards", [1, 4])
-def test_a_refusal_does_not_affect_the_other_keys_of_a_transaction(new_server, shards):
-    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
-    replies = client.pipeline("SET a 1", "MULTI", "DEL a", "SETBIT b 900000000 1", "SET a 2", "EXEC")[-1]
-    assert (replies[0], replies[1].code, replies[2]) == (1, "OOM", "OK")
+def test_scripts_cannot_fill_a_full_server_one_after_another(new_server, shards):
+    client = new_server(shards=shards, args={"maxmemory": "8mb", "db-maxmemory": "9 1mb noeviction"}).client()
+    client("RPUSH", "jobs", *range(400))
+    take = "redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]) .. ARGV[1])"
+    client("SETRANGE", "pad", 5 * MB, "x")
+    replies = [client("EVAL", take, 2, "jobs", i, bytes(30000)) for i in range(200)]
+    assert replies[-1].code == "OOM" and 8 * MB < used(client) < 11 * MB
+    assert client("LLEN", "jobs") == 400 - replies.count(None)
+    assert client("EVAL", "if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('DEL', KEYS[1]) end", 1, "pad") == 1
 
 
 @pytest.mark.axes("rebuild")
 @pytest.mark.parametrize("shards", [1, 4])
-@pytest.mark.parametrize("rebuild", [["MULTI", "DEL copy", "COPY set copy", "EXEC"],
-                                     script("local t = redis.call('SMEMBERS', 'copy') redis.call('DEL', 'copy') "
-                                            "for _, m in ipairs(t) do redis.call('SADD', 'copy', m) end")], ids=["multi", "script"])
-def test_what_a_transaction_deletes_makes_room_for_it(new_server, shards, rebuild):
-    client = new_server(shards=shards).client()
-    client.pipeline(*SET, "COPY set copy")
-    leave_free(client, MB // 8)
+@pytest.mark.parametrize("rebuild", [multi(*["DEL copy", "COPY set copy"] * 9), script("for i = 1, 9 do redis.call('SUNIONSTORE', 'copy', 'set') end")],
+                         ids=["multi", "script"])
+def test_what_a_transaction_has_made_and_deleted_does_not_count(new_server, shards, rebuild):
+    client = new_server(shards=shards, args={"db-maxmemory": "9 1mb noeviction"}).client()
+    client.pipeline(*SET)
+    leave_free(client, 5 * MB)
     assert "OOM" not in str(client.pipeline(*rebuild))
     assert client("SCARD", "copy") == 40000
 
@@ -230,13 +243,6 @@ def test_a_server_that_starts_far_over_its_limit_runs_scripts(new_server):
     server.kill()
     server.start(args={"maxmemory": "1mb", "key-load-delay": 1000, "hz": 100})
     assert server.client().pipeline(*script("redis.call('DEL', 1) return redis.call('SET', 1, 1)"), "DBSIZE") == ["OK", 400]
-
-
-def test_transactions_cannot_fill_a_full_server_one_after_another(new_server):
-    client = new_server(shards=2).client()
-    client.pipeline(*[("SET", i, 1) for i in range(200)], "CONFIG SET maxmemory 1")
-    replies = [client.pipeline("MULTI", ("RENAME", i, f"{i:060000}"), "EXEC")[-1] for i in range(200)]
-    assert replies[-1][0].code == "OOM" and used(client) < 6 * MB
 
 
 @pytest.mark.parametrize("setting, code", [("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")])

@@ -171,14 +171,9 @@ def test_a_library_is_deleted_to_make_room(new_server):
 @pytest.mark.not_with("flash", reason="expects eviction or OOM, but the tier makes room")
 def test_a_full_server_runs_scripts_once_it_has_room(new_server):
     client = new_server().client()
-    run(client, ("SADD", "set", *(f"{n:050}" for n in range(20000))))
-    configure(client, "maxmemory", int(info(client, "used_memory")) + 100000)
-    assert cure(client, script("redis.call('SET', 'a', 1) redis.pcall('COPY', 'set', 'new') return redis.call('DEL', 'set')"),
-                "an earlier write", "CONFIG SET maxmemory 64mb") == 1
-    configure(client, "maxmemory", 1)
-    deletion = "redis.call('DEL', 'a') if ARGV[1] then redis.call('SETRANGE', ARGV[1], 60000, 'x') end"
-    assert any(client(*script(deletion, key)) for key in range(200))  # until the server has grown too far
-    cure(client, script(deletion), "OOM command", ("DEL", *range(200)))
+    configure(client, "maxmemory", "8mb")
+    assert cure(client, script("redis.call('SET', 'a', 1) redis.call('SETRANGE', 'b', 41 * 2^20, 'x') return redis.call('DEL', 'b')"),
+                "too far above", "CONFIG SET maxmemory 64mb") == 1
 
 
 # ---- connections ----
@@ -223,13 +218,11 @@ def test_the_memory_of_clients_scripts_and_the_backlog_is_found_and_freed(new_se
     free("mem_replication_backlog", lambda: "CONFIG SET repl-backlog-size 16kb")
 
 
-def test_a_full_server_delivers_messages_once_earlier_ones_are_acknowledged(new_server):
+def test_a_full_server_delivers_messages_once_its_limit_is_raised(new_server):
     client = new_server().client()
-    run(client, script("for i = 1, 20000 do redis.call('XADD', 's', i, 'f', 'v') end"), "XGROUP CREATE s g 0")
-    configure(client, "maxmemory", int(info(client, "used_memory")) - 100000)
-    read = "XREADGROUP GROUP g worker COUNT 500 STREAMS s >"
-    count = next(count for count in range(40) if isinstance(client.do(read), Error))
-    cure(client, read, "OOM command", ("XACK", "s", "g", *range(1, 500 * count + 1)))
+    run(client, ("XADD", "s", "*", "f", bytes(5 << 20)), "XGROUP CREATE s g 0")
+    configure(client, "maxmemory", 1)
+    cure(client, "XREADGROUP GROUP g worker COUNT 500 STREAMS s >", "OOM command", "CONFIG SET maxmemory 64mb")
 
 
 @pytest.mark.own_shards("needs a flash file that is too small for 64 shards")

@@ -150,6 +150,9 @@ def test_no_client_gets_in_while_memory_is_full(new_server):
         neighbour.send("LPOP", LIST)
     first, refusal, last = (client.reply() for _ in range(3))
     assert refusal.startswith("OOM") and int(last) == int(first) + 1
+    transactions, solos = counts(client)
+    replies = client.pipeline(("LLEN", LIST), ("SET", OTHER, 1), ("LLEN", LIST))
+    assert replies[1].code == "OOM" and replies[0] == replies[2] and counts(client) == (transactions + 1, solos)
 
 
 @pytest.mark.parametrize("commands", [

@@ -35,9 +35,29 @@ Test(script_keys, declared_keys_are_recognized) {
         "local t = {} t.key = 'x' local key = KEYS[1] redis.call('get', key)",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect_eq(script_keys_prove(bytes_cstr(texts[i]), NULL), SCRIPT_PROOF_FULL, "%s", texts[i]);
-    cr_expect_eq(script_keys_prove(BYTES_LIT("redis.call('rename', KEYS[1], KEYS[2])"), NULL),
+        cr_expect_eq(script_keys_prove(bytes_cstr(texts[i]), NULL, NULL), SCRIPT_PROOF_FULL, "%s", texts[i]);
+    cr_expect_eq(script_keys_prove(BYTES_LIT("redis.call('rename', KEYS[1], KEYS[2])"), NULL, NULL),
                  SCRIPT_PROOF_WITHOUT_LINKS);
+}
+
+Test(script_keys, a_script_adds_little_unless_it_can_multiply_what_it_stores) {
+    static const struct {
+        const char *text;
+        bool adds_little;
+    } cases[] = {
+        {"if redis.call('get', KEYS[1]) then redis.call('set', KEYS[1], ARGV[1]) end", true},
+        {"for i = 1, #KEYS do redis.call('del', KEYS[i]) end", true},
+        {"redis.call('set', 'k', 1)", false},
+        {"repeat redis.call('append', KEYS[1], 1) until false", false},
+        {"local function f() redis.call('append', KEYS[1], 1) return f() end f()", false},
+        {"redis.call('set', KEYS[1], string.rep('x', 1e8))", false},
+        {"redis.call('setbit', KEYS[1], ARGV[1], 1)", false},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        bool adds_little;
+        (void)script_keys_prove(bytes_cstr(cases[i].text), NULL, &adds_little);
+        cr_expect_eq(adds_little, cases[i].adds_little, "%s", cases[i].text);
+    }
 }
 
 Test(script_keys, possible_undeclared_keys_are_detected) {
@@ -84,7 +104,7 @@ Test(script_keys, possible_undeclared_keys_are_detected) {
         "return [[redis]] .. redis.call('get', [==[x]==])",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect_not(script_keys_prove(bytes_cstr(texts[i]), NULL), "%s", texts[i]);
+        cr_expect_not(script_keys_prove(bytes_cstr(texts[i]), NULL, NULL), "%s", texts[i]);
 }
 
 Test(script_keys, renamed_commands_are_judged_by_what_they_run) {
@@ -92,8 +112,8 @@ Test(script_keys, renamed_commands_are_judged_by_what_they_run) {
     const char *why;
     cr_assert(command_names_rename(names, BYTES_LIT("get"), BYTES_LIT("fetch"), &why));
     cr_assert(command_names_rename(names, BYTES_LIT("keys"), BYTES_LIT("get"), &why));
-    cr_expect(script_keys_prove(BYTES_LIT("redis.call('fetch', KEYS[1])"), names));
-    cr_expect_not(script_keys_prove(BYTES_LIT("redis.call('get', KEYS[1])"), names));
+    cr_expect(script_keys_prove(BYTES_LIT("redis.call('fetch', KEYS[1])"), names, NULL));
+    cr_expect_not(script_keys_prove(BYTES_LIT("redis.call('get', KEYS[1])"), names, NULL));
     command_names_free(names);
 }
 
@@ -232,7 +252,7 @@ Test(script_keys, a_script_with_a_proof_uses_no_other_key) {
         size_t kept = text.len;
         expand(&rng, i % 2 ? "@S " : "redis.pcall(@C) ", 0, &text);
         buf_put_char(&text, '\0');
-        bool has_proof = script_keys_prove(bytes_of(text.ptr, --text.len), NULL);
+        bool has_proof = script_keys_prove(bytes_of(text.ptr, --text.len), NULL, NULL);
         if (has_proof) {
             script_fixture_run(&fixture, text.ptr, keys, args);
             cr_assert_neq(fixture.run.stop, SCRIPT_NEEDS_RETRY, "%s", text.ptr);
