@@ -148,8 +148,7 @@ def pytest_itemcollected(item):
         if fixture in item.fixturenames:
             item.add_marker(marker)
     if (weakness := item.get_closest_marker("fails_with_many_shards")) and (shards := item.config.getoption("shards")):
-        is_strict = shards >= many_shards.MANY and weakness.kwargs.get("strict", True)
-        item.add_marker(pytest.mark.xfail(reason=f"known fault: {weakness.args[0]}", strict=is_strict))
+        item.add_marker(pytest.mark.xfail(reason=f"known fault: {weakness.args[0]}", strict=shards >= many_shards.MANY))
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -1,7 +1,7 @@
 """With `pytest --shards=64`, every Basalt server has 64 shards, whatever its test asks for.
 
 A test with the mark `own_shards` keeps its own counts. One with `fails_with_many_shards` shows a weakness of the server, and
-must fail: remove the mark together with the weakness. With `strict=False`, only some of its cases or runs show it."""
+must fail: remove the mark together with the weakness."""
 
 MANY = 64  # the count with which the tests of `fails_with_many_shards` are known to fail
 

@@ -292,7 +292,7 @@ def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
     assert len(indexes_with_documents(client, 300)) == 300
 
 
-@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows", strict=False)
+@pytest.mark.own_shards("its limit has no room for many copies of search definitions, queries and best rows")
 @pytest.mark.parametrize("fields", [("unindexed", bytes(MB // 4), "f", " ".join(f"w{i}" for i in range(1000))), ("f", ("a" * 63 + " ") * 4000)],
                          ids=["unindexed field", "copies of the text"])
 def test_many_indexes_do_not_multiply_the_size_of_a_large_document(new_server, fields):
@@ -420,7 +420,7 @@ def test_an_unread_reply_is_counted_once(new_server):
     assert info(client, "used_memory") < before + info(client, "mem_clients_normal") + 8 * MB
 
 
-@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows", strict=False)
+@pytest.mark.own_shards("its limit has no room for many copies of search definitions, queries and best rows")
 def test_the_documents_of_a_backlog_do_not_each_get_an_overdraft(new_server):
     client = new_server(shards=1, args={"maxmemory": "8mb"}).client()
     writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" for i in range(16))) for d in range(150)]
