@@ -61,11 +61,15 @@ def start(stack, directives, cpus=(0,), **settings):
     return server
 
 
-def timed(command, *, keys=100000, data_bytes=32, setup=(), shards=1, persistence="none", figure="server_cpu_us", **clients):
+def timed(command, *, keys=100000, data_bytes=32, setup=(), shards=1, persistence="none", has_replica=False, figure="server_cpu_us", **clients):
     def prepare(stack, directives):
         server, data = start(stack, directives, shards=shards, persistence=persistence), {"cpus": [1], "keys": keys, "data_bytes": data_bytes}
         load.fill(server, **data)
         send(server, setup)
+        if has_replica:
+            replica = start(stack, directives, cpus=(1,))
+            replica.call("REPLICAOF", "127.0.0.1", server.port)
+            launch.wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
         settings = {"connections": 50, "pipeline": 16, "seconds": 0.25, "warmup": 0.05} | clients
         return lambda: load.run(server, commands=[(command, 1)], seed=random.getrandbits(30), **data, **settings)[figure]
 
@@ -132,7 +136,11 @@ MECHANISMS = {
     "early_send": ("CPU µs per GET of 4 KiB, 50 x 16", timed(GET, keys=10000, data_bytes=4096)),
     "shared_field_names": ("B per hash of 5 fields", hash_bytes),
     "quantized_vectors": ("CPU µs per KNN among 20,000 vectors of 128 dimensions", nearest_vectors),
-    "one_phase_exec": ("CPU µs per EXEC of three SETs, 16 shards, 50 x 1", timed(f"MULTI ; {SET} ; {SET} ; {SET} ; EXEC", shards=16, pipeline=1)),
+    "one_phase_exec": ("modelled ns per EXEC with a hot key, 64 shards, no pipeline",
+                       modelled(f"--shards 64 --pipeline 1 --operations 10000 --command 'MULTI ; INCR hot ; {SET} ; EXEC'")),
+    "predicted_names": ("modelled ns per script with an undeclared key, 16 shards, no pipeline",
+                        modelled(f'--shards 16 --pipeline 1 --operations 10000 --command "{UNDECLARED}"')),
+    "sparse_rounds": ("CPU µs per SET with a replica, 64 shards, 1 x 1", timed(SET, shards=64, has_replica=True, connections=1, pipeline=1)),
     "commit_journal": ("median µs per SET, `appendfsync always`, 64 shards, 256 x 1",
                        timed(SET, keys=10000, shards=64, persistence="always", figure="p50_us", connections=256, pipeline=1)),
     "lanes": ("modelled ns per SET, 64 shards", modelled("--shards 64")),

@@ -20,6 +20,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/optimization.h"
 #include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/txn/loan.h"
 #include "shards/runtime/server.h"
@@ -128,7 +129,7 @@ bool borrow_hints_learn_names(struct borrow_hint *hint, const struct request *r,
     name_templates_end_call(&hint->templates, &inputs);
     hint->learned_calls++;
     if (hint->learned_calls < HINTS_GUESS_PERIOD || hint->learned_calls % HINTS_GUESS_PERIOD == 0)
-        while (unknown_count != 0) /* in the order of their first use */
+        while (OPTIMIZATION(predicted_names) && unknown_count != 0) /* in the order of their first use */
             name_templates_guess(&hint->templates, &inputs, unknown[--unknown_count]);
     return is_expected;
 }

@@ -61,6 +61,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/optimization.h"
 #include "core/base/sync.h"
 #include "core/base/time_units.h"
 #include "shards/replication/history/repl_history.h"
@@ -520,7 +521,7 @@ static void start_sparse(struct shard *shard, void (*on_merged)(struct shard *sh
                     old.oldest_reader == round->settings.oldest_reader &&
                     old.has_only_basalt_replicas == round->settings.has_only_basalt_replicas &&
                     round->new_senders.count == 0 && primary->drain_round == 0; /* I6 */
-    if (!is_plain || !try_sparse(shard, round))
+    if (!OPTIMIZATION(sparse_rounds) || !is_plain || !try_sparse(shard, round))
         broadcast_markers(shard, round);
 }
 
