@@ -38,8 +38,8 @@ struct run {
      * neither use, expire nor evict other keys, unless this is the shard lock. */
     const struct lock_waiter *holder;
     struct effect_reservation *reservation; /* where effects go; NULL: to the end of the logs */
-    /* The undo log of an attempt, or NULL. While it is set, nothing is evicted, compressed or indexed, and events,
-     * invalidations, changes of watched keys and log lines are held (undo_log.h). */
+    /* The undo log of an attempt, a guard, or NULL. While it is set, nothing is evicted, compressed or indexed, and
+     * events, invalidations, changes of watched keys and an attempt's log lines are held (undo_log.h). */
     struct undo *undo;
     struct stats_undo *stats_undo;       /* if set, receives an entry for each command that is counted */
     struct nested_memory *nested_memory; /* what the running script or EXEC may add, or NULL */
