@@ -95,11 +95,16 @@ void cmd_xackdel(struct exec *x) {
         if (g != NULL)
             cmd_stream_changed(&kv);
         kv.is_metadata_only = done.deleted.count == 0;
-        if (done.acked.count > 0 && refs == STREAM_DELREF) {
-            effect_put_verbatim(&kv);
-        } else if (done.acked.count > 0) {
-            cmd_stream_effect_ids(&kv, "XACK", g, &done.acked);
-            cmd_stream_effect_ids(&kv, "XDEL", NULL, &done.deleted);
+        if (done.acked.count > 0) {
+            uint64_t dirty_before = *effect_dirty_counter(&kv);
+            if (refs == STREAM_DELREF) {
+                effect_put_verbatim(&kv);
+            } else {
+                cmd_stream_effect_ids(&kv, "XACK", g, &done.acked);
+                cmd_stream_effect_ids(&kv, "XDEL", NULL, &done.deleted);
+            }
+            /* Each ID counts as one change, however many effects name it. */
+            *effect_dirty_counter(&kv) = dirty_before + done.acked.count;
         }
         if (done.deleted.count > 0)
             exec_event(&kv, EVENT_STREAM, "xdel");
@@ -211,6 +216,7 @@ void cmd_xnack(struct exec *x) {
         cmd_stream_changed(&kv);
         if (released > 0) {
             effect_put_verbatim(&kv);
+            *effect_dirty_counter(&kv) += (uint64_t)released - 1;
             exec_ready(&kv);
         }
         resp_int(x->out, released);
