@@ -21,6 +21,8 @@
  *   I3  Unsent replies are charged for a lease too, of half a second. A client renews it by reading them, or as much of
  *       them as the whole budget. Otherwise it is *late* until it has read them all, and its output counts towards
  *       maxmemory and maxmemory-clients instead. Replies behind a missing one count only towards the share.
+ *       A cache would close a late client with more than a quarter of maxmemory. So one such client at a time is *slow*
+ *       instead: it is outside both the budget and maxmemory for as long as it reads something every 3 seconds.
  *   I4  A charge waits for its own client only while no other request waits for its locks, and while its client has
  *       something to read or an earlier reply to wait for.
  *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input.
@@ -29,6 +31,9 @@
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is.
+ *   I8  A large charge that holds up other requests becomes *overdue*, and is granted as a small one is. While the
+ *       shard lock is wanted, that takes a short wait. Otherwise a lease of replies must have run out since its request
+ *       came, and such charges are granted one at a time, so that clients that read can keep up.
  *
  * Writes and lent keys never wait for their own client, because they have a place in the logs, or locks elsewhere.
  *
@@ -36,8 +41,8 @@
  * without a charge. It then parks more than the budget, so no other large request is admitted beside it. A stub on
  * flash does not tell the size of a compressed record, so a fetch that finds its values much larger asks again.
  *
- * So no charge waits long for the clients of others, and none needs to overtake. Clients that read slowly or not at all
- * delay the large reads behind them by one lease for each budget that their replies fill. */
+ * So clients that read slowly or not at all delay only the large reads behind them, by one lease for each budget that
+ * their replies fill. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"
@@ -65,9 +70,11 @@ enum {
     COLD_COMPLETE_PAUSE_MS = 100, /* I7 */
     COLD_PARTIAL_PAUSE_MS = 1000,
     COLD_REPLY_LEASE_MS = 500, /* I3 */
-    COLD_CLOCK_STEP_MS = 50,   /* see cold_budget.clock_ns */
-    COLD_READ_AHEAD_MS = 100,  /* I5 */
-    COLD_REVIEW_NS = 500,      /* the pause between two reviews, for each client or charge that they visit */
+    COLD_SLOW_LEASE_MS = 3000,
+    COLD_OVERDUE_MS = 50,     /* I8 */
+    COLD_CLOCK_STEP_MS = 50,  /* see cold_budget.clock_ns */
+    COLD_READ_AHEAD_MS = 100, /* I5 */
+    COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
 };
 
 /* shard_conn.cold_client. The atomic fields are hints for the owners, and publish no other data. */
@@ -85,6 +92,7 @@ struct cold_client {
     uint64_t due_bytes;    /* the lease is renewed once the socket has taken this much in all */
     int64_t leased_ns;     /* by cold_budget.clock_ns */
     bool is_suspended;
+    bool is_slow; /* I3: it owns cold_budget_shared.slow_bytes */
 };
 
 #define RELAXED_LOAD(field)         atomic_load_explicit(&(field), memory_order_relaxed)
@@ -188,7 +196,8 @@ size_t cold_budget_used_bytes(const struct shard *shard) {
     int64_t bytes = budget->lanes[COLD_LANE_READS].granted_bytes +
                     budget->lanes[COLD_LANE_KEEPERS].granted_bytes + budget->parked_bytes;
     if (shard->index == 0)
-        bytes += cold_shared_bytes(shard) + cold_pooled_bytes(shard->server);
+        bytes += cold_shared_bytes(shard) + cold_pooled_bytes(shard->server) +
+                 RELAXED_LOAD(shard->server->cold_budget->slow_bytes);
     return (size_t)MAX_OF(bytes, 0);
 }
 
@@ -281,7 +290,8 @@ static void cold_client_publish(const struct shard *shard, struct cold_client *c
 static void cold_client_lease(const struct shard *shard, struct cold_client *client) { /* I3 */
     const struct conn *conn = client->conn;
     client->due_bytes =
-        cold_sent_bytes(conn) + (uint64_t)MIN_OF(cold_unsent_bytes(conn), cold_limit_bytes(shard));
+        cold_sent_bytes(conn) +
+        (uint64_t)MIN_OF(cold_unsent_bytes(conn), client->is_slow ? 1 : cold_limit_bytes(shard));
     client->leased_ns = shard->cold_budget->clock_ns;
     RELAXED_STORE(client->is_late, false);
 }
@@ -322,17 +332,27 @@ bool cold_budget__suspend(struct shard *shard, struct conn *conn) {
 /* Renews or ends the lease. Returns true if the client is late (I3). */
 static bool cold_client_check_lease(const struct shard *shard, struct cold_client *client) {
     struct conn *conn = client->conn;
-    if (cold_unsent_bytes(conn) == 0 || cold_sent_bytes(conn) >= client->due_bytes)
+    int64_t unsent = cold_unsent_bytes(conn);
+    if (unsent == 0 || cold_sent_bytes(conn) >= client->due_bytes)
         cold_client_lease(shard, client);
     int64_t age_ms = (shard->cold_budget->clock_ns - client->leased_ns) / NS_PER_MS;
     if (age_ms >= COLD_READ_AHEAD_MS)
         conn_read_ahead(conn); /* I5 */
-    if (age_ms >= COLD_REPLY_LEASE_MS && !RELAXED_LOAD(client->is_late)) {
-        RELAXED_STORE(client->is_late, true);
-        client->due_bytes = cold_sent_bytes(conn) + (uint64_t)cold_unsent_bytes(conn);
-        conn_schedule_flush(conn); /* which applies maxmemory-clients */
+    if (RELAXED_LOAD(client->is_late) ||
+        age_ms < (client->is_slow ? COLD_SLOW_LEASE_MS : COLD_REPLY_LEASE_MS))
+        return RELAXED_LOAD(client->is_late);
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    RELAXED_STORE(shared->late_ms, shard->host.now_ms); /* I8 */
+    if (unsent > cold_part_of_memory(shard, MEMORY_CLIENTS_DIVISOR, 0) &&
+        atomic_compare_exchange_strong(&shared->slow_bytes, &(int64_t){0}, unsent)) {
+        client->is_slow = true;
+        cold_client_lease(shard, client);
+        return false;
     }
-    return RELAXED_LOAD(client->is_late);
+    RELAXED_STORE(client->is_late, true);
+    client->due_bytes = cold_sent_bytes(conn) + (uint64_t)unsent;
+    conn_schedule_flush(conn); /* which applies maxmemory-clients */
+    return true;
 }
 
 /* May free the connection. */
@@ -343,6 +363,11 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
     bool stays = !conn->close_asap && (cold_has_much_output(shard, conn) || expects_replies) &&
                  (is_late || cold_budget_paces(shard, conn));
     int64_t bytes = is_late || !stays ? 0 : MAX_OF(cold_unsent_bytes(conn) - cold_small_bytes(shard), 0);
+    if (client->is_slow) {
+        RELAXED_STORE(shard->server->cold_budget->slow_bytes, bytes);
+        client->is_slow = bytes != 0;
+        bytes = 0;
+    }
     if (bytes != client->charged_bytes)
         RELAXED_ADD(shard->server->cold_budget->returned_bytes, client->charged_bytes - bytes);
     client->charged_bytes = bytes;
@@ -627,7 +652,19 @@ bool cold_budget_needs_owner(const struct shard *shard) {
     return cold_budget_has_work(shard) && !link_is_linked(&shard->cold_budget->poll.link);
 }
 
-/* Visits all charged clients and all held charges. The pause after it limits its part of the CPU time. */
+/* I8. A charge without a reader has a place in the logs, or locks on shards whose queues cannot be seen from here. */
+static bool cold_is_overdue(const struct shard *shard, const struct cold_charge *charge, int64_t now_ns) {
+    const struct lock_waiter *waiter = charge->waiter;
+    if (waiter == NULL || !waiter->is_running || shard->host.now_ms - waiter->entered_ms < COLD_OVERDUE_MS)
+        return false;
+    return key_locks_has_shard_lock(&shard->locks) ||
+           (now_ns - shard->cold_budget->overdue_ns >= COLD_OVERDUE_MS * NS_PER_MS &&
+            RELAXED_LOAD(shard->server->cold_budget->late_ms) > waiter->entered_ms &&
+            (charge->reader == NULL || key_locks_is_awaited(&shard->locks, waiter)));
+}
+
+/* Visits all charged clients, all held charges and the large ones that wait. The pause after it limits its part of the
+ * CPU time. */
 static void cold_review(struct shard *shard, int64_t now_ns) {
     struct cold_budget *budget = shard->cold_budget;
     budget->clock_ns += MIN_OF(now_ns - budget->reviewed_ns, COLD_CLOCK_STEP_MS * NS_PER_MS);
@@ -642,6 +679,18 @@ static void cold_review(struct shard *shard, int64_t now_ns) {
             continue;
         link_remove(&charge->link);
         (void)cold_enter_lane(shard, charge);
+    }
+    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->lanes[COLD_LANE_LARGE].waiting, link) {
+        budget->next_review_ns += COLD_REVIEW_NS;
+        if (!cold_fits_allowance(shard, charge) || !cold_is_overdue(shard, charge, now_ns))
+            continue;
+        budget->overdue_ns = now_ns;
+        if (cold_has_ticket(budget, charge))
+            budget->has_ticket = false;
+        else
+            RELAXED_ADD(shard->server->cold_budget->asked_bytes, (int64_t)charge->bytes);
+        link_remove(&charge->link);
+        cold_grant(shard, charge);
     }
 }
 
@@ -684,6 +733,7 @@ bool cold_budget_is_idle(const struct server *server) {
         for (unsigned lane = 0; lane < COLD_LANE_COUNT; lane++)
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
+    must(atomic_load(&server->cold_budget->slow_bytes) == 0);
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
     return cold_pooled_bytes(server) == 0;
 }

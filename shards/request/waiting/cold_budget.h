@@ -62,6 +62,8 @@ struct cold_charge {
 struct cold_budget_shared {
     alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
+    _Atomic int64_t slow_bytes; /* the unsent replies of the one slow client; 0 if there is none */
+    _Atomic int64_t late_ms;    /* when a client's replies last outlived their lease; monotonic */
     struct cold_pool {
         _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
         _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */
@@ -82,6 +84,7 @@ struct cold_budget {
     struct link ready;    /* charges with a lease, in the order of its end */
     struct link clients;  /* the connections of this shard that have much output to send */
     int64_t reviewed_ns, next_review_ns;
+    int64_t overdue_ns; /* when a charge was last granted out of turn */
     /* Times the leases of replies. A long pause between two reviews hardly counts, since nothing is sent during it. */
     int64_t clock_ns;
     struct task poll; /* a delayed task that only ends the shard's sleep */

@@ -106,16 +106,18 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
 
 
-@pytest.mark.axes("way")
-@pytest.mark.parametrize("way", ["mget", pytest.param("lent", marks=pytest.mark.slow)])
-def test_replies_that_nobody_reads_leave_the_budget(new_server, way):
+@pytest.mark.axes("way", "command")
+@pytest.mark.parametrize("way, command", [("mget", "RM 0 MATCH none*"), pytest.param("mget", "EXPIRE k:1 1000", marks=pytest.mark.slow),
+                                          pytest.param("lent", "EXPIRE k:1 1000", marks=pytest.mark.slow)])
+def test_a_command_does_not_wait_for_each_client_that_never_reads(new_server, way, command):
+    """A reply counts as its client's memory once its lease has run out. So this memory tells for how many leases the command has waited."""
     server, client, keys = start(new_server, 3, count=16)
-    for reader in [server.client() for _ in range(3)]:
+    for reader in [server.client() for _ in range(16)]:
         commands = [("PING",), *READS[way](keys)]
         reader.send_raw(b"".join(encode(*each) if isinstance(each, tuple) else encode(each) for each in commands))
         assert reader.sock.recv(7) == b"+PONG\r\n"
-    assert client("GET", keys[0]) == VALUE
-    wait_until(lambda: stat(client, "mem_clients_normal") > 2 * 16 * MIB)
+    assert not isinstance(client(*command.split()), Error)
+    assert stat(client, "mem_clients_normal") < 8 * 16 * MIB
 
 
 def test_a_script_borrows_compressed_values_without_stopping_the_shards(new_server):

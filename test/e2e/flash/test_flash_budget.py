@@ -233,6 +233,18 @@ def test_a_cache_closes_a_client_that_leaves_a_large_reply_unread(start):
         greedy.read()
 
 
+def test_a_cache_keeps_a_client_that_reads_a_large_reply_slowly(start):
+    server = start(32, "allkeys-lru")
+    client, reader = fill(server, 800), server.client()
+    reader.send("MGET", *range(300))
+    for _ in range(20):
+        assert reader.sock.recv(150_000)
+        assert not select.select([client.sock], [], [], 0.05)[0]  # sets the pace
+    assert client("MGET", *range(300, 310)) == [NOISE] * 10
+    reader.close()
+    assert_no_harm(client)
+
+
 def test_a_cache_closes_clients_for_their_input_only_at_a_limit_that_was_set(start):
     server = start(32, "allkeys-lru")
     client, writers = fill(server, 300), [server.client() for _ in range(120)]
