@@ -33,8 +33,7 @@ struct json_path {
     /* The path has only single names, indexes and wildcards, and RedisJSON 8.8 reads its text in the same way. No match
      * is repeated or inside another. A write with such a path can be propagated unchanged. */
     bool is_plain;
-    bool
-        is_incomplete; /* it is invalid because it ends too early, and so not because of Redis 8.12's newer syntax */
+    bool may_be_newer; /* it is invalid here, but may use the functions and operators of Redis 8.12 */
     /* private */
     uint32_t last_segment; /* the part number of the last path segment; 0 if there is none */
     struct DYNARRAY(struct json_part) parts; /* the syntax tree (json_path_internal.h) */

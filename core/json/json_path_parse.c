@@ -446,7 +446,8 @@ bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) 
     note(&p, ONLY_REDIS, is_blank(p.end[-1]));
     path->is_root = path->last_segment == 0;
     path->is_singular = json_path__part(path, 0)->is_singular;
-    path->is_incomplete = p.error_at == p.end;
+    for (const char *sign = "(?~+-*/%"; p.error != NULL && p.error_at != p.end && *sign != '\0'; sign++)
+        path->may_be_newer |= memchr(text.ptr, *sign, text.len) != NULL;
     if (p.error != NULL)
         buf_printf(why, "%s at position %td", p.error, p.error_at - text.ptr + 1);
     buf_deinit(&whole);

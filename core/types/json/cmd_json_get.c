@@ -216,13 +216,13 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
 }
 
 /* JSON.MGET key [key ...] path. Redis gives nil for every key if the path is invalid. That would hide the syntax which
- * only Redis has, so here only an incomplete path does. */
+ * only Redis has, so a path that may use it is an error. */
 void cmd_json_mget(struct exec *x) {
     struct json_path path;
     struct buf text = {0};
     struct spare spare = {json_base_steps(x), config_clients(x->engine->config)->proto_max_bulk_len};
     bool is_valid = json_path_init(&path, x->argv[x->argc - 1], &text);
-    if (!is_valid && !path.is_incomplete) {
+    if (path.may_be_newer) {
         resp_errorf(x->out, "ERR invalid path: %.*s", (int)text.len, text.ptr);
         json_path_deinit(&path);
         buf_deinit(&text);

@@ -48,7 +48,7 @@ static void read_key(const struct reading *how, struct json_call *call, struct b
     } else if (json_call_parse(call, path)) {
         if (json_call_match(call))
             reply_matches(how, call);
-    } else if (is_legacy && how->no_match == JSON_REPLY_NIL && call->path.is_incomplete) {
+    } else if (is_legacy && how->no_match == JSON_REPLY_NIL && !call->path.may_be_newer) {
         resp_null(call->x->out);
     } else {
         json_call_refuse_path(call);

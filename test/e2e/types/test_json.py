@@ -75,7 +75,8 @@ def test_syntax_that_only_redis_has_is_never_taken_for_a_missing_value(client):
     client("JSON.SET", "k", "$", '{"a":[[1]]}')
     for path in "$.a.length()", "$.a[0][0] + 1", "$.a[0][?@ in [1]]", "$.a[?@ == [1]]", "$.a[0]~", "$.a[?abs(@[0]) == 1]":
         assert "invalid path" in client("JSON.MGET", "k", path) and "invalid path" in client("JSON.TYPE", "k", path[1:]), path
-    assert client("JSON.MGET", "k", "$[") == [None]
+    for path in "[", "first name", "@type":  # invalid in Redis too, which gives nil
+        assert client("JSON.MGET", "k", path) == [None] and client("JSON.OBJLEN", "k", path) is None, path
 
 
 def test_doubles_survive_parsing_printing_and_saving(new_server):
