@@ -58,6 +58,7 @@ struct script_vm {
     size_t trimmed_bytes;  /* the lowest used_bytes between two runs since the last full collection */
     size_t max_bytes;      /* includes what the current run may use beyond limit_bytes */
     size_t limit_bytes;    /* max_bytes between two runs; valid during a run */
+    size_t kept_bytes;     /* the run_bytes of the suspended runs, which do not count towards max_bytes */
     bool is_limited;       /* true while a script is compiled or runs: only then may an allocation fail */
     int globals;     /* registry reference of the real globals table; scripts see a read-only view of it */
     int on_error;    /* registry reference of the message handler */

@@ -40,7 +40,7 @@ static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes)
     void *now;
     if (bytes <= old_bytes || !vm->is_limited) /* Lua assumes that shrinking succeeds */
         now = mem_realloc_uncounted(block, bytes);
-    else if (vm->used_bytes + (bytes - old_bytes) > vm->max_bytes)
+    else if (vm->used_bytes + (bytes - old_bytes) - MIN_OF(vm->kept_bytes, vm->used_bytes) > vm->max_bytes)
         now = NULL;
     else
         now = block ? mem_try_realloc(block, bytes) : mem_try_alloc_uncounted(bytes);
@@ -361,7 +361,8 @@ struct script_thread *script_vm_suspend(struct script_vm *vm) {
     vm_take_settings(vm, &thread->cjson_own);
     thread->run = vm->run;
     thread->max_bytes = vm->max_bytes;
-    thread->run_bytes = vm->run_bytes;
+    thread->run_bytes = script_vm_run_bytes(vm);
+    vm->kept_bytes += thread->run_bytes;
     vm_swap_buffers(vm, thread);
     vm->max_bytes = vm->limit_bytes;
     vm->run = NULL;
@@ -387,6 +388,7 @@ void script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
     vm->limit_bytes = vm->max_bytes;
     vm->max_bytes = thread->max_bytes;
     vm->run_bytes = thread->run_bytes;
+    vm->kept_bytes -= thread->run_bytes;
     vm_swap_buffers(vm, thread);
     script_lua_enter(vm);
 }

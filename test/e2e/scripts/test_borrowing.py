@@ -379,6 +379,18 @@ def test_waiting_scripts_share_one_budget(new_server, kept):
     assert waits[0] == waits[1] > 0 and client("MGET", *late) == [b"2"] * 12
 
 
+def test_a_waiting_script_leaves_others_their_memory_limit(new_server):
+    server = new_server(shards=3, args={"script-memory-limit": "16mb", "move-clients": "no", **stall.ARGS})
+    runner, other = client_on(server, 0), client_on(server, 0)
+    keep = "local t = {} for i = 1, %d do t[i] = ('x'):rep(100000) .. i end "
+    with stall.stalled(server, 2):
+        runner.send("EVAL", REVEAL + keep % 50 + "return redis.call('incr', ARGV[1])", 0, *hidden(keys_of(2, 3)[0]))
+        stall.settle(other, other)
+        assert other("EVAL", keep % 120 + "return #t", 1, keys_of(0, 3)[0]) == 120
+        assert "not enough memory" in other("EVAL", keep % 200, 1, keys_of(0, 3)[0])
+    assert runner.reply() == 1
+
+
 def test_a_command_that_needs_a_held_key_goes_first(suspended):
     s = suspended
     with s.script():
