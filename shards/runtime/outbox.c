@@ -237,8 +237,11 @@ bool outbox_try_retract(struct shard *shard, struct conn *conn, uint64_t count) 
         return false;
     SHARD_SET_FOR_EACH (to, &outbox->filled) {
         struct batch *batch = outbox->to[to];
-        for (uint32_t i = outbox_find_retractable(batch, conn, position); i < batch->count; i++)
+        for (uint32_t i = outbox_find_retractable(batch, conn, position); i < batch->count; i++) {
             batch->items[i].kind = BATCH_REFUSED;
+            batch->results[i].reply_bytes =
+                BATCH_DEFERRED; /* a busy owner returns the batch without running it */
+        }
     }
     conn->order.next = position;
     conn->in_flight -= (unsigned)count;

@@ -114,6 +114,22 @@ def test_no_client_gets_in_at_the_first_wait_of_an_old_connection(new_server, ar
             assert (last, old) == (first + 1, [1] * len(keys)) and int(client("GET", KEY)) == before + 3
 
 
+def test_commands_that_were_taken_back_get_one_reply_beside_a_busy_script(new_server):
+    server, client, _ = start(new_server, stall.ARGS | {"busy-reply-threshold": 10})
+    caller, idler, observer = (client_on(server, shard) for shard in (3, 3, 0))
+    for _ in range(10):
+        client.pipeline(*[("GET", KEY)] * 32)
+    with stall.stalled(server, 1):
+        caller.send("EVAL", "while true do end", 1, KEY)
+        stall.settle(idler)
+        client.send_raw(encode("GET", KEY) * 32 + encode("INFO", "server") + encode(*INCR))
+        stall.settle(observer)
+    assert {client.reply().code for _ in range(34)} == {"BUSY"}
+    assert observer("SCRIPT", "KILL") == "OK"
+    caller.reply()
+    assert client("ECHO", "next") == b"next"
+
+
 def test_no_client_gets_in_at_a_command_on_a_vector_set(new_server):
     server, client, neighbour = start(new_server)
     vector = ("VALUES", 2, 1, 2)
