@@ -241,6 +241,10 @@ void io_listener_stop(struct io *io, struct io_listener *listener) {
 }
 
 static void stream_set_stamped(struct io_stream *stream, bool is_stamped) {
+    int domain = AF_UNSPEC;
+    if (is_stamped)
+        (void)getsockopt(stream->fd, SOL_SOCKET, SO_DOMAIN, &domain, &(socklen_t){sizeof domain});
+    stream->flags |= domain == AF_UNIX ? IO_STREAM_UNIX : 0;
     (void)setsockopt(stream->fd, SOL_SOCKET, SO_TIMESTAMPNS, &(int){is_stamped}, sizeof(int));
     stream->flags &= ~(uint32_t)IO_STREAM_STAMPED;
     stream->flags |= is_stamped ? IO_STREAM_STAMPED : 0;
@@ -268,10 +272,11 @@ ssize_t io__recv_stamped(struct io_stream *stream, void *to, size_t bytes) {
     if (stream->stamped_reads_left-- == 0)
         stream_set_stamped(stream, false);
     alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct timespec))];
+    /* A Unix socket has no timestamps, and would fill that space with descriptors that its peer has sent. */
     struct msghdr message = {.msg_iov = &(struct iovec){to, bytes},
                              .msg_iovlen = 1,
                              .msg_control = control,
-                             .msg_controllen = sizeof control};
+                             .msg_controllen = stream->flags & IO_STREAM_UNIX ? 0 : sizeof control};
     ssize_t received = recvmsg(stream->fd, &message, MSG_DONTWAIT);
     if (received <= 0)
         return received;

@@ -92,6 +92,7 @@ enum {
     /* Set by io_stream_expect_backlog. Only io_uring needs it, because the other backends bound every read. */
     IO_STREAM_HAS_BACKLOG = 1 << 6,
     IO_STREAM_KEEPS_SOCKET = 1 << 7, /* by io_stream_keep_socket */
+    IO_STREAM_UNIX = 1 << 14,        /* known only while it is stamped */
     IO_STREAM_STAMPED = 1 << 15,     /* see io_stream_arrival_ns; it must receive with io__recv_stamped */
 
     /* io_uring: operations in flight. */

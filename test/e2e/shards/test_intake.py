@@ -3,6 +3,7 @@
 The shard of the first client is stalled, so its input stays unread for as long as the test wants.
 """
 
+import select
 import socket
 
 import pytest
@@ -260,6 +261,18 @@ def test_commands_without_an_audience_do_not_wait_for_another_shard(race):
         race.first.send("PING")
         assert race.second.pipeline(f"SET {KEY} v", f"GET {KEY}", f"LPUSH {OTHER} x")[1:] == [b"v", 1]
         assert race.second("EVAL", "return redis.call('GET', KEYS[1])", 1, KEY) == b"v"
+
+
+def test_descriptors_that_a_blocking_client_sends_are_not_kept(new_server, backend):
+    client = new_server(shards=SHARDS, backend=backend, unix=True).client(unix=True)
+    for _ in range(2):
+        client("BLPOP", KEY, 0.001)
+    kept, sent = socket.socketpair()
+    with kept, sent:
+        socket.send_fds(client.sock, [encode("PING")], [sent.fileno()])
+        assert client.reply() == "PONG"
+        sent.close()
+        wait_until(lambda: select.select([kept], [], [], 0)[0])
 
 
 def test_a_shard_without_input_is_not_waited_for(race):
