@@ -1,6 +1,7 @@
 /* audience.c: the kinds of commands, and the part of a window that has not waited yet. */
 #include "shards/frontend/route/audience.h"
 
+#include "core/base/keyhash.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/monitoring.h"
 #include "shards/execute/blocking/wake_index.h"
@@ -54,7 +55,13 @@ static bool audience_shares_keys(const struct command *command) {
     if (group == GROUP_LIST || group == GROUP_ZSET || group == GROUP_GEO || group == GROUP_STREAM ||
         group == GROUP_GENERIC || group == GROUP_SERVER || group == GROUP_SCRIPTING)
         return (command->flags & (CMD_READONLY | CMD_WRITE)) != 0;
-    return command->id == COMMAND_WATCH || wake_index_may_wake(command);
+    return wake_index_may_wake(command);
+}
+
+/* True for a command on named keys of any type that gives a blocked client nothing to take. */
+static bool audience_depends_on_keys(const struct command *command) {
+    return (command->group == GROUP_GENERIC || command->id == COMMAND_WATCH) && command->keyspec_count != 0 &&
+           !wake_index_may_wake(command);
 }
 
 unsigned audience_kinds_of(const struct command *command) {
@@ -62,28 +69,70 @@ unsigned audience_kinds_of(const struct command *command) {
         return 0;
     if (audience_is_always_there(command))
         return AUDIENCE_ALWAYS;
+    unsigned events = command->flags & CMD_WRITE ? AUDIENCE_EVENTS : 0;
+    if (audience_depends_on_keys(command))
+        return events | AUDIENCE_BY_KEY;
     if (command->scope == SCOPE_MULTI)
         return AUDIENCE_EXEC;
     if (route_is_push(command))
         return AUDIENCE_LISTENS;
     if (command->group == GROUP_SCRIPTING && (command->flags & CMD_MAY_WRITE))
         return AUDIENCE_BLOCKED | AUDIENCE_EVENTS | AUDIENCE_SUBSCRIBED;
-    return (command->flags & CMD_WRITE ? AUDIENCE_EVENTS : 0) |
-           (audience_shares_keys(command) ? AUDIENCE_BLOCKED : 0);
+    return events | (audience_shares_keys(command) ? AUDIENCE_BLOCKED : 0);
+}
+
+enum audience_key_use { AUDIENCE_LOOK_UP, AUDIENCE_ADD };
+
+/* Returns true if one of the command's keys was in named_keys. */
+static bool audience_use_keys(const struct shard *shard, enum audience_key_use use,
+                              const struct command *command, int argc, const struct bytes *argv) {
+    struct command_keys keys;
+    command_keys_init(&keys);
+    bool is_named = false;
+    int count =
+        command_arity_ok(command, argc) && command_keys_find(command, argc, argv, &keys) ? keys.count : 0;
+    for (int i = 0; i < count; i++) {
+        uint64_t index = keyhash_hash(argv[keys.index[i]], 0) % AUDIENCE_KEY_BITS;
+        _Atomic uint64_t *word = &shard->server->audience->named_keys[index / 64];
+        uint64_t bit = UINT64_C(1) << index % 64;
+        if (atomic_load_explicit(word, memory_order_relaxed) & bit)
+            is_named = true;
+        else if (use == AUDIENCE_ADD)
+            atomic_fetch_or(word, bit);
+    }
+    command_keys_deinit(&keys);
+    return is_named;
+}
+
+unsigned audience_resolve(const struct shard *shard, unsigned kinds, const struct conn_request *parsed) {
+    if (audience_matters(shard, kinds & AUDIENCE_BY_KEY) &&
+        audience_use_keys(shard, AUDIENCE_LOOK_UP, parsed->command, parsed->argc, parsed->argv))
+        kinds |= AUDIENCE_BLOCKED;
+    return kinds & ~(unsigned)AUDIENCE_BY_KEY;
+}
+
+static unsigned audience_kinds_of_window(const struct shard *shard, const struct conn_window *window) {
+    unsigned kinds = 0;
+    for (const struct conn_request *r = window->requests; r < window->requests + window->count; r++)
+        kinds |= audience_resolve(shard, audience_kinds_of(r->command), r);
+    return kinds;
 }
 
 /* True if commands with these kinds together must wait. */
 static bool audience_is_possible(const struct shard *shard, unsigned kinds) {
     if ((kinds & AUDIENCE_LISTENS) && audience_matters(shard, AUDIENCE_EVENTS))
         kinds |= AUDIENCE_BLOCKED;
-    return audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_LISTENS | AUDIENCE_EXEC));
+    return audience_matters(shard, kinds & ~(unsigned)(AUDIENCE_LISTENS | AUDIENCE_EXEC | AUDIENCE_BY_KEY));
 }
 
-static unsigned audience_kinds_of_queue(const struct conn *conn) {
+static unsigned audience_kinds_of_queue(const struct shard *shard, const struct conn *conn) {
     const struct multi_batch *queued = multi_executed(conn, command_get(COMMAND_EXEC));
     unsigned kinds = 0;
-    for (unsigned i = 0; queued != NULL && i < queued->count; i++)
-        kinds |= audience_kinds_of(queued->items[i].command);
+    for (unsigned i = 0; queued != NULL && i < queued->count; i++) {
+        const struct multi_batch_item *item = &queued->items[i];
+        struct conn_request request = {.command = item->command, .argc = item->argc, .argv = item->argv};
+        kinds |= audience_resolve(shard, audience_kinds_of(item->command), &request);
+    }
     return kinds;
 }
 
@@ -117,7 +166,9 @@ const struct conn_request *audience_check_window(struct shard *shard, struct con
     if (conn->host != &shard->host) /* the stream from a primary */
         return NULL;
     if (kinds & AUDIENCE_EXEC)
-        kinds |= audience_kinds_of_queue(conn);
+        kinds |= audience_kinds_of_queue(shard, conn);
+    if (audience_matters(shard, kinds & AUDIENCE_BY_KEY))
+        kinds |= audience_kinds_of_window(shard, window);
     struct conn_request *first = NULL;
     if (audience_is_possible(shard, kinds)) {
         shard_conn_of(conn)->route.looks_ahead = true;
@@ -142,9 +193,7 @@ bool audience_postpone_input(struct shard *shard, struct conn *conn, unsigned la
     const struct intake_conn *c = shard_conn_of(conn)->intake;
     if (c != NULL && c->cleared_bytes >= offset)
         return false;
-    unsigned kinds = later_kinds;
-    for (int i = 0; i < window->count; i++)
-        kinds |= audience_kinds_of(window->requests[i].command);
+    unsigned kinds = later_kinds | audience_kinds_of_window(shard, window);
     enum intake_rank rank = audience_rank(window);
     if (!audience_is_possible(shard, kinds) || intake_wait_try_clear(shard, conn, rank))
         return false;
@@ -154,7 +203,8 @@ bool audience_postpone_input(struct shard *shard, struct conn *conn, unsigned la
 
 void audience_note_routed(const struct shard *shard, struct conn *conn, const struct request *r) {
     if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK) && r->command->keyspec_count != 0) {
-        audience_enable(shard, AUDIENCE_BLOCKED | AUDIENCE_LISTENS);
+        audience_enable(shard, AUDIENCE_BLOCKED | AUDIENCE_LISTENS | AUDIENCE_BY_KEY);
+        (void)audience_use_keys(shard, AUDIENCE_ADD, r->command, r->argc, r->argv);
     } else if (UNLIKELY(route_is_push(r->command))) {
         audience_enable(shard, AUDIENCE_SUBSCRIBED);
         if (conn->host == &shard->host)

@@ -7,15 +7,16 @@
  *
  *   command                                     waits
  *   PUBLISH, XADD, PUBSUB, CLIENT LIST          always
- *   one on lists, sorted sets, streams, or      once any client has used a command that may block on keys
- *   keys of any type; a script
+ *   one on lists, sorted sets or streams;       once any client has used a command that may block on keys
+ *   RENAME, SCAN, a script
+ *   DEL, EXISTS, EXPIRE, WATCH                  once such a command has named one of their keys
  *   any write                                   while keyspace events report writes
  *   SUBSCRIBE                                   if both hold, so that it gets no event of an earlier pop
  *   a script that may write                     also once any client has subscribed, or has called a script that may
  *                                               publish
  *
- * So GET and SET do not pay, nor do the lists of a server whose clients never block. INFO does not wait either, because
- * it must answer beside a shard that hangs. Only on the shard's own thread. */
+ * So a cache does not pay, even beside a job queue, nor do the lists of a server whose clients never block. INFO does
+ * not wait either, because it must answer beside a shard that hangs. Only on the shard's own thread. */
 #pragma once
 
 #include "shards/runtime/server.h"
@@ -28,13 +29,19 @@ enum audience_kind {
     AUDIENCE_SUBSCRIBED = 1 << 11, /* may publish */
     AUDIENCE_LISTENS = 1 << 12,    /* may begin or cease to get the events of blocking commands */
     AUDIENCE_EXEC = 1 << 13,       /* has the kinds of the queued commands */
+    AUDIENCE_BY_KEY = 1 << 14,     /* is AUDIENCE_BLOCKED if one of its keys is in audience.named_keys */
     AUDIENCE_KINDS = 0xff << 8,
 };
+
+enum { AUDIENCE_KEY_BITS = 1 << 16 };
 
 /* One per server. */
 struct audience {
     /* The kinds that matter now. It changes rarely, and publishes no other data. */
     alignas(CACHE_LINE_BYTES) atomic_uint kinds;
+    /* A Bloom filter of the keys that blocking commands have named, in any database. Bits are never cleared, so it is
+     * rarely written, and a false positive costs only a wait. It publishes no other data. */
+    alignas(CACHE_LINE_BYTES) _Atomic uint64_t named_keys[AUDIENCE_KEY_BITS / 64];
 };
 
 /* Follows the configuration. On shard 0. */
@@ -42,6 +49,9 @@ void audience_configure(const struct shard *shard);
 
 /* The command's enum audience_kind bits. `command` may be NULL. */
 unsigned audience_kinds_of(const struct command *command);
+
+/* Replaces AUDIENCE_BY_KEY among the kinds of a request with what its keys make of it. */
+unsigned audience_resolve(const struct shard *shard, unsigned kinds, const struct conn_request *parsed);
 
 /* audience_kinds_of for a command of the window. The first script that may publish makes its kind matter, because the
  * server's first subscription may not have been read yet. */

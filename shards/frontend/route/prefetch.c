@@ -106,7 +106,9 @@ ATTR_HOT_INLINE const struct prefetch_kind *prefetch_resolve(const struct shard 
 unsigned prefetch_look_up(const struct shard *shard, struct conn_request *request) {
     const struct prefetch_kind *kind = prefetch_resolve(shard, request);
     request->has_hash = false;
-    return kind != NULL ? kind->needs : PREFETCH_NEEDS_ROUTING | audience_kinds_of(request->command);
+    unsigned needs =
+        kind != NULL ? kind->needs : PREFETCH_NEEDS_ROUTING | audience_kinds_of(request->command);
+    return UNLIKELY(needs & AUDIENCE_BY_KEY) ? audience_resolve(shard, needs, request) : needs;
 }
 
 /* True if the command probably touches much of the existing value. A write rarely touches more than it supplies. */

@@ -198,7 +198,7 @@ AFTER_A_MOVE = {
 
 @pytest.mark.parametrize("command", AFTER_A_MOVE)
 def test_a_command_sees_what_a_worker_has_done_before_it_left(race, command):
-    race.observer("LPUSH", KEY, "job")
+    race.observer.pipeline(f"BLMOVE {KEY} {OTHER} LEFT LEFT 0.001", f"LPUSH {KEY} job")
     assert race.run_both_waiting(race.abandons(f"BLMOVE {KEY} {OTHER} LEFT LEFT 0"), command) == [AFTER_A_MOVE[command]]
 
 
@@ -261,6 +261,26 @@ def test_commands_without_an_audience_do_not_wait_for_another_shard(race):
         race.first.send("PING")
         assert race.second.pipeline(f"SET {KEY} v", f"GET {KEY}", f"LPUSH {OTHER} x")[1:] == [b"v", 1]
         assert race.second("EVAL", "return redis.call('GET', KEYS[1])", 1, KEY) == b"v"
+
+
+def test_a_cache_beside_a_job_queue_does_not_wait_for_another_shard(race):
+    race.observer("BLPOP", "jobs", 0.001)
+    cache = [f"SET {KEY} v", f"EXPIRE {KEY} 100", f"EXISTS {KEY} {OTHER}", f"DEL {KEY}"]
+    with stall.stalled(race.server, LATE):
+        race.first.send("PING")
+        assert race.second.pipeline(*cache * 10) == ["OK", 1, 1, 1] * 10
+        assert race.second.pipeline(f"WATCH {KEY}", "MULTI", *cache)[-1] == "QUEUED"
+        assert race.second("EXEC") == ["OK", 1, 1, 1]
+
+
+@pytest.mark.parametrize("form", ["alone", "later window", "queued", "watched"])
+def test_a_command_on_keys_of_any_type_follows_a_pop_of_its_key(race, form):
+    race.observer.pipeline(f"BLPOP {KEY} 0.001", f"LPUSH {KEY} job")
+    exists = f"EXISTS {OTHER} {KEY}"
+    if form == "queued":
+        race.second.pipeline("MULTI", exists)
+    lines = {"alone": [exists], "later window": [*[f"GET {OTHER}"] * 40, exists], "queued": ["EXEC"], "watched": [f"WATCH {KEY}"]}[form]
+    assert race.run(race.abandons(f"BLPOP {KEY} 0"), *lines)[-1] == {"queued": [0], "watched": "OK"}.get(form, 0)
 
 
 def test_descriptors_that_a_blocking_client_sends_are_not_kept(new_server, backend):
