@@ -333,7 +333,8 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
         unsigned opcode = rdb_reader_byte(&w->reader);
         if (rdb_reader_has_failed(&w->reader)) {
             f->is_at_limit = at == f->limit && f->expire_ms == ENTRY_NO_EXPIRE && !f->access.has_idle &&
-                             !f->access.has_frequency && !f->access.is_blessed && f->access.skip_mark == 0;
+                             !f->access.has_frequency && !f->access.is_blessed && f->access.skip_mark == 0 &&
+                             !f->access.has_name_mark;
             return file_refuse(f, at, "unexpected end of file");
         }
         if (!file_read_attribute(f, opcode))

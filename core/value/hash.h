@@ -82,7 +82,8 @@ void hash_share(struct entry *e, struct hash_names_pool *pool);
 
 /* A *name mark* makes a load share the names of a hash as the saved server did. It has, for each name of the hash's
  * list, the byte 0 if the hash has that field, and otherwise the byte 1, a length byte and the name. Trailing bytes 0
- * are left out.
+ * are left out. So is a name that all hashes of the list have lost. If the list would get too short, that name is
+ * empty instead.
  *
  * A hash needs one if it has lost fields. With `is_exact`, so does one whose list is rare, because a load would not
  * share the first hashes of each list. */

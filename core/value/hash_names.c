@@ -9,8 +9,8 @@
  *   I2  Only the store's thread gives a list its first hash. So if it finds a list unused, it may free the list.
  *   I3  A pool's `held_bytes` is the memory of its lists that hashes use, plus 1 while the store needs the pool.
  *       Whoever takes it to 0 frees the pool. Other threads use no other field of the pool.
- *   I4  After a list is created, only `refs`, `node.next`, `link` and the blob's stored flag are written. Only the
- *       store reads the last three.
+ *   I4  After a list is created, only `refs`, the counts of gaps, `node.next`, `link` and the blob's stored flag are
+ *       written. Only the store reads the last three.
  *   I5  A pool with lists is on the store's `swept` if its `sweep_left` is not 0, and otherwise on `kept`.
  *       On `swept`, the dropped pools come first.
  *
@@ -80,8 +80,31 @@ size_t hash_names_find(const struct hash_names *names, struct bytes name) {
     return names->count;
 }
 
+static uint64_t hash_count_of(const struct hash_names *names) {
+    return atomic_load_explicit(&names->refs, memory_order_relaxed) / REF_OF_HASH;
+}
+
 bool hash_names_is_rare(const struct hash_names *names) {
-    return atomic_load_explicit(&names->refs, memory_order_relaxed) / REF_OF_HASH <= RARE_HASHES_MAX;
+    return hash_count_of(names) <= RARE_HASHES_MAX;
+}
+
+static size_t gaps_offset(size_t count, size_t text_bytes) {
+    size_t end = sizeof(struct hash_names) + (count + 1) * sizeof(uint16_t) + count + text_bytes;
+    return end + -end % alignof(atomic_uint);
+}
+
+/* For each name, the number of hashes that lack it. */
+static atomic_uint *gaps_of(struct hash_names *names) {
+    return (void *)((char *)names + gaps_offset(names->count, hash_names_text(names).len));
+}
+
+void hash_names_count_gap(struct hash_names *names, size_t index, int change) {
+    atomic_fetch_add_explicit(&gaps_of(names)[index], (unsigned)change, memory_order_relaxed);
+}
+
+bool hash_names_is_live(struct hash_names *names, size_t index) {
+    return atomic_load_explicit(&gaps_of(names)[index], memory_order_relaxed) !=
+           (unsigned)hash_count_of(names);
 }
 
 static void pool_release(struct hash_names_pool *pool, size_t bytes) {
@@ -109,8 +132,7 @@ void hash_names_release(struct hash_names *names) {
  * so it would pin a slab there. */
 static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_t hash) {
     struct heap *heap = mem_use_heap(NULL);
-    struct blob *blob =
-        blob_try_new(sizeof(struct hash_names) + (count + 1) * sizeof(uint16_t) + count + text.len);
+    struct blob *blob = blob_try_new(gaps_offset(count, text.len) + count * sizeof(atomic_uint));
     mem_use_heap(heap);
     if (blob == NULL)
         return NULL;
@@ -128,6 +150,7 @@ static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_
         names->starts[i + 1] = (uint16_t)(names->starts[i] + 1 + name.len);
     }
     must(names->starts[count] == text.len);
+    memset(gaps_of(names), 0, count * sizeof(atomic_uint));
     return names;
 }
 
@@ -386,8 +409,6 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
 }
 
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names) {
-    if (names->pool == pool)
-        return names;
     struct hash_names *own = pool_find(pool, hash_names_text(names), names->node.hash);
     if (own == NULL)
         own = pool_add(pool, hash_names_text(names), names->count, names->node.hash, SIZE_MAX);

@@ -6,8 +6,8 @@
  * Each database has its own *pool* of lists on each shard. A list counts towards the database's memory limit while a
  * hash uses it. The pools of a shard form a *store*, which frees their unused lists.
  *
- * A list is immutable and reference-counted: any thread that holds a reference may read, retain and release it, also
- * after its pool is gone. Only the thread that is running a shard may use that shard's store and pools. */
+ * A list has immutable names and is reference-counted: any thread that holds a reference may read, retain and release
+ * it, also after its pool is gone. Only the thread that is running a shard may use that shard's store and pools. */
 #pragma once
 
 #include "core/base/blob.h"
@@ -29,7 +29,7 @@ struct hash_names_pool;
 struct hash_names_store;
 
 /* A name list, which is the data of a blob. After starts[count] come one tag for each name (hash_names_tag), and then
- * the *text*: for each name, one byte with its length and then the name. */
+ * the *text*: for each name, one byte with its length and then the name. The counts of gaps come last. */
 struct hash_names {
     struct hashtable_node node;   /* node.hash is the hash of the text; only the pool uses the rest */
     struct link link;             /* in the pool's sweep order; only the store uses it */
@@ -82,6 +82,14 @@ size_t hash_names_find(const struct hash_names *names, struct bytes name);
 
 /* True if few hashes use the list. */
 bool hash_names_is_rare(const struct hash_names *names);
+
+/* Counts a hash that lacks the name with this index (`change` 1), or no longer does (-1). The hash must hold its
+ * reference. */
+void hash_names_count_gap(struct hash_names *names, size_t index, int change);
+
+/* False if every hash that uses the list lacks this name. A hash that another thread is just freeing may count as one
+ * that has it. */
+bool hash_names_is_live(struct hash_names *names, size_t index);
 
 void hash_names_retain(struct hash_names *names);
 void hash_names_release(struct hash_names *names);
@@ -138,6 +146,6 @@ bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, stru
 struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct bytes text, size_t count,
                                           const struct bytes *key);
 
-/* Takes a reference to a list of any pool, and gives a reference to an equal list. The result is this pool's own list,
- * even if the pool is full. Only when out of memory is it `names` itself. */
+/* Takes a reference to a list of another pool, and gives a reference to an equal list. The result is this pool's own
+ * list, even if the pool is full. Only when out of memory is it `names` itself. */
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names);

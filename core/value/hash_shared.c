@@ -20,6 +20,8 @@
  *   I2  A value has at most VALUE_BYTES_MAX bytes, so the omitted backlen is one byte.
  *   I3  No field has a TTL. TTLs would give each hash an order of its own.
  *
+ * The list counts the gaps at each name, so that a snapshot can leave out the names that no hash has any more.
+ *
  * A lookup searches the tags of the names and then skips values. Adding a field copies and hashes the names.
  *
  * Names are not shared for hash tables, or if the names or the values exceed their limits (hash_names.h, and the 16
@@ -125,13 +127,25 @@ size_t hash__shared_gap_count(const struct hash_shared *shared) {
     return count;
 }
 
+/* Tells the list of the hash's gaps as the hash joins it (`change` 1) or leaves it (-1). */
+static inline void count_gaps(const struct hash_shared *shared, int change) {
+    struct hash_names *names = hash__shared_names(shared);
+    const unsigned char *value = shared->values;
+    for (size_t i = 0; hash__shared_has_gaps(shared) && i < names->count;
+         i++, value += hash__shared_value_bytes(value))
+        if (*value == HASH_SHARED_GAP)
+            hash_names_count_gap(names, i, change);
+}
+
 struct hash_shared *hash__shared_dup(const struct hash_shared *shared) {
+    count_gaps(shared, 1);
     hash_names_retain(hash__shared_names(shared));
     size_t bytes = sizeof *shared + values_bytes(shared);
     return memcpy(mem_alloc_tight(bytes), shared, bytes);
 }
 
 void hash__shared_free(struct hash_shared *shared) {
+    count_gaps(shared, -1);
     hash_names_release(hash__shared_names(shared));
     mem_free(shared);
 }
@@ -202,6 +216,7 @@ void hash__shared_remove(struct entry *e, size_t index) {
     size_t offset = hash__shared_offset(shared, index);
     dcheck(shared->values[offset] != HASH_SHARED_GAP);
     shared->head |= HASH_SHARED_HAS_GAPS;
+    hash_names_count_gap(hash__shared_names(shared), index, 1);
     splice(e, offset, hash__shared_value_bytes(shared->values + offset),
            bytes_of(&(unsigned char){HASH_SHARED_GAP}, 1), hash__shared_names(shared));
 }
@@ -326,6 +341,7 @@ static inline void share(struct entry *e, struct hash_names_pool *pool, const st
         to = bytes_copy_short(to, bytes_of(at, value_bytes));
         at += value_bytes + 1;
     }
+    count_gaps(shared, 1);
     entry_set_object(e, HASH_SHARED, shared);
     listpack_free(lp);
 }
@@ -369,17 +385,23 @@ bool hash_needs_name_mark(const struct entry *e, bool is_exact) {
 
 void hash_put_name_mark(const struct entry *e, struct buf *out) {
     const struct hash_shared *shared = entry_object(e);
+    struct hash_names *names = hash__shared_names(shared);
     const unsigned char *value = shared->values;
-    for (size_t i = 0, gaps = hash__shared_gap_count(shared); gaps != 0; i++) {
-        struct bytes name = hash_names_get(hash__shared_names(shared), i);
-        buf_put_char(out, *value == HASH_SHARED_GAP ? MARK_GAP : MARK_FIELD);
-        if (*value == HASH_SHARED_GAP) {
-            buf_put_char(out, (char)name.len);
-            buf_put_bytes(out, name);
-            gaps--;
-        }
-        value += hash__shared_value_bytes(value);
+    size_t count = 0, end = out->len;
+    for (size_t i = 0; i < names->count; i++, value += hash__shared_value_bytes(value)) {
+        bool is_gap = *value == HASH_SHARED_GAP, is_live = !is_gap || hash_names_is_live(names, i);
+        if (!is_live && count + names->count - i > HASH_NAMES_COUNT_MIN) /* I1 */
+            continue;
+        count++;
+        buf_put_char(out, is_gap ? MARK_GAP : MARK_FIELD);
+        if (!is_gap)
+            continue;
+        struct bytes name = is_live ? hash_names_get(names, i) : BYTES_LIT("");
+        buf_put_char(out, (char)name.len);
+        buf_put_bytes(out, name);
+        end = out->len;
     }
+    out->len = end;
 }
 
 void hash_share_by_mark(struct entry *e, struct hash_names_pool *pool, struct bytes mark) {
@@ -392,8 +414,12 @@ void hash_adopt(struct entry *e, struct hash_names_pool *pool) {
     if (entry_type(e) != VALUE_HASH || entry_is_stub(e) || !hash__is_shared(e) || pool == NULL)
         return;
     struct hash_shared *shared = entry_object(e);
+    if (hash__shared_names(shared)->pool == pool)
+        return;
+    count_gaps(shared, -1);
     set_head(shared, hash_names_pool_adopt(pool, hash__shared_names(shared)), values_bytes(shared),
              hash__shared_has_gaps(shared));
+    count_gaps(shared, 1);
 }
 
 void hash__shared_check(const struct hash_shared *shared) {

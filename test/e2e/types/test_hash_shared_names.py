@@ -104,10 +104,26 @@ def test_a_load_needs_no_more_memory_than_the_saved_hashes_had(new_server, way):
 
 
 @pytest.mark.not_with("flash", "compress", reason="needs hashes that share their names")
+@pytest.mark.parametrize("kept", [["first-name"], ["first-name", "last-name"]], ids=len)
+def test_a_snapshot_has_no_name_that_all_hashes_have_lost(new_server, kept):
+    server = new_server(shards=1, args={"rdbcompression": "no", "db-maxmemory": "0 8mb noeviction"})
+    client, keys = server.client(), range(20)
+    run(client, (("HSET", key, "secret", 1, *(text for name in kept for text in (name, key))) for key in keys))
+    run(client, [*(("HDEL", key, "secret") for key in keys[:-1]), ("COPY", 9, "copy"), ("MOVE", 8, 1), ("DEL", 7), ("HSET", 6, "more", 1), "SAVE"])
+    server.kill()
+    client = server.start().client()
+    run(client, [("DEL", keys[-1]), "SAVE"])
+    before = db_bytes(client, 0)
+    server.kill()
+    assert b"secret" not in (server.data_dir / "dump.rdb").read_bytes()
+    assert db_bytes(client := server.start().client(), 0) <= before and client("HKEYS", "copy") == [name.encode() for name in kept]
+
+
+@pytest.mark.not_with("flash", "compress", reason="needs hashes that share their names")
 def test_a_wrong_name_mark_changes_no_hash(new_server):
     """The marks repeat a name, are cut off, have an unknown item, and have more fields than the hash."""
     server = new_server(shards=1, args={"rdbchecksum": "no"})
-    run(server.client(), [*(("HSET", key, "a", 1, "b", 2, "c", 3) for key in range(7)), *(("HDEL", key, "b") for key in range(7)), "SAVE"])
+    run(server.client(), [*(("HSET", key, "a", 1, "b", 2, "c", 3) for key in range(8)), *(("HDEL", key, "b") for key in range(7)), "SAVE"])
     server.kill()
     data = (path := server.data_dir / "dump.rdb").read_bytes()
     for wrong in b"\0\1\1c", b"\0\1\2b", b"\0\2\1b", b"\0\0\0\0":
