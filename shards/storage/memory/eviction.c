@@ -258,6 +258,8 @@ ATTR_HOT_INLINE uint64_t eviction_read_total(struct eviction *eviction) {
     }
     uint64_t now = eviction->shard->iteration + eviction->shard->engine.counters[COUNTER_messages];
     if (eviction->seen_at != now || !eviction->is_evictable) {
+        if (UNLIKELY(eviction->rules->policy == EVICT_ALLKEYS_AUTO))
+            eviction_model_update(eviction); /* or a shard that has slept would give a new key a past age */
         eviction->seen_at = now;
         eviction->seen_bytes = eviction_load_total(eviction);
     }

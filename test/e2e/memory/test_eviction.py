@@ -171,9 +171,19 @@ def test_auto_spares_a_key_that_was_just_written(server):
         assert client("DEL", *locks) == len(locks)
 
 
-def test_auto_evicts_old_keys_first_when_nothing_is_read(server):
-    client = server.client()
+def test_auto_evicts_old_keys_first_when_nothing_is_read(server, new_server):
+    """The shared server may have learned from another test that old keys are read."""
+    client = new_server(shards=server.shards, backend=server.backend).client()
     limit(client, "allkeys-auto", 8 * MB)
     fill(client, "old", KEYS)
     fill(client, "{tenant}", KEYS // 3)
     assert kept(client, "{tenant}", KEYS // 3) > KEYS // 3 * 0.9
+
+
+def test_auto_knows_the_age_of_a_new_key_on_a_shard_that_has_slept(server, new_server):
+    client = new_server(shards=server.shards, backend=server.backend).client()
+    limit(client, "allkeys-auto", 2 * MB)
+    fill(client, "{tenant}old", 400)
+    run(client, (("SET", f"lock{i}", 1) for i in range(10)))
+    fill(client, "{tenant}new", 150)
+    assert kept(client, "{tenant}old", 400) < 400 and kept(client, "lock", 10) == 10
