@@ -48,12 +48,6 @@ enum {
     COLLECT_BYTES_PER_WORK = 4,
 };
 
-/* On one holder, the limit's keys with a higher rank are evicted. */
-struct rank_bound {
-    const struct eviction *limit;
-    uint64_t rank_max;
-};
-
 struct collection {
     struct message message;
     struct tier_region *region;
@@ -62,8 +56,7 @@ struct collection {
     struct task task;
     struct tier_walk walk;
     bool may_evict;
-    struct DYNARRAY(struct rank_bound) bounds; /* of the limits that it has met on this holder */
-    size_t protected_bytes;                    /* of the copied records whose keys could not be evicted */
+    size_t protected_bytes; /* of the copied records whose keys could not be evicted */
     bool has_several_holders;
     bool is_waiting; /* the task is not queued */
 };
@@ -101,23 +94,12 @@ static bool collect_may_evict_from(const struct eviction *limit) {
            ranking_stored_bytes(limit) > ranking_store_share(limit) / 100 * COLLECT_FULL_PERCENT;
 }
 
-/* UINT64_MAX if the limit keeps all its keys. */
-static uint64_t collect_rank_max(struct collection *c, struct eviction *limit) {
-    if (!c->may_evict || !collect_may_evict_from(limit))
-        return UINT64_MAX;
-    for (size_t i = 0; i < c->bounds.count; i++)
-        if (c->bounds.items[i].limit == limit)
-            return c->bounds.items[i].rank_max;
-    DYNARRAY_PUSH(&c->bounds,
-                  (struct rank_bound){limit, ranking_stub_quantile(limit, COLLECT_KEPT_PERCENT / 100.0)});
-    return DYNARRAY_LAST(&c->bounds).rank_max;
-}
-
 static bool collect_try_evict(struct shard *shard, struct collection *c, const struct evict_victim *key) {
     struct eviction *limit = memory_limits_of(shard, key->db);
-    uint64_t rank_max = collect_rank_max(c, limit);
-    if (rank_max != UINT64_MAX && evict_is_eligible(key->entry, limit->rules)) {
-        if (ranking_of_stub(limit, key->entry, key->hash) <= rank_max)
+    if (c->may_evict && collect_may_evict_from(limit) && evict_is_eligible(key->entry, limit->rules)) {
+        if (limit->store.rank_max == 0)
+            limit->store.rank_max = ranking_stub_quantile(limit, COLLECT_KEPT_PERCENT / 100.0);
+        if (ranking_of_stub(limit, key->entry, key->hash) <= limit->store.rank_max)
             return false;
         if (eviction_victim_try_evict(shard, key))
             return true;
@@ -155,7 +137,6 @@ static bool collect_record(struct tier *tier, struct collection *c, struct budge
 /* Sends the collection to its next holder, or ends it. */
 static void collect_pass_on(struct tier *tier, struct collection *c) {
     unsigned next = shard_set_next(&c->unvisited, 0);
-    DYNARRAY_DEINIT(&c->bounds);
     if (next < SHARDS_MAX) {
         shard_set_remove(&c->unvisited, next);
         shard_send(tier->shard, next, &c->message);
@@ -207,6 +188,8 @@ static bool collect_step(struct shard *shard, struct task *task, struct budget *
 
 static void collect_on_arrival(struct shard *shard, struct message *message) {
     struct collection *c = CONTAINER_OF(message, struct collection, message);
+    MEMORY_LIMITS_FOR_EACH (limit, shard)
+        limit->store.rank_max = 0;
     link_push_back(&shard->tier->collections, &c->link);
     tier_walk__begin(&c->walk, shard->tier, c->region, TIER_WALK_CHUNK_BYTES);
     task_add(shard, &c->task);

@@ -4,10 +4,10 @@
  *
  *   the limit has        the file has room                      the file is full
  *   less than its share  it spills                              a borrower evicts, or else the limit itself
- *   its share            it *borrows* under an allkeys policy   it evicts, or refuses writes
+ *   its share            it *borrows*, for keys it may evict    it evicts, or refuses writes
  *
- * Under other policies a limit could not give the space back, so the file is full for it at its share. A load and a
- * replica take what they need. A borrower evicts on the shard that spills, so it must have keys there.
+ * Other keys could not give the space back, so the file is full for them at the share. A load and a replica take what
+ * they need. A borrower evicts on the shard that spills, so it must have keys there.
  *
  * The documents under the prefix of a search index stay in RAM about 16 times as long as other values. A value that
  * *should stay* is also kept much longer than others of its size: a collection of over 64 KiB that has returned, or
@@ -49,7 +49,7 @@ enum {
     SPILL_PROMOTED_PRICE = 2,  /* unlike a new value, it is known to be used again */
     SPILL_DOCUMENT_PRICE = 16, /* queries read the documents of an index without the policy's knowledge */
     SPILL_PATIENCE_MS = 4000,  /* I2 */
-    SPILL_REFUSED_MAX = 64,    /* see spill_note_refused */
+    SPILL_REFUSED_MAX = 64,    /* see spill_note_refused and spill_recall */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
     SPILL_UNPLANNED_KEPT =
         4,                /* the latest such values stay in RAM, since the next commands may use them again */
@@ -66,9 +66,13 @@ enum spill_verdict {
     SPILL_NEVER,  /* the file is full, or the device has failed and the victim may not be evicted */
 };
 
-static bool spill_can_evict(struct eviction *limit) {
+static bool spill_has_evictable(struct eviction *limit) {
     struct evict_source keys = eviction_victim_source(limit);
-    return eviction_victim_may_evict(limit) && evict_pool_eligible(&keys) != 0;
+    return evict_pool_eligible(&keys) != 0;
+}
+
+static bool spill_can_evict(struct eviction *limit) {
+    return eviction_victim_may_evict(limit) && spill_has_evictable(limit);
 }
 
 static bool spill_has_share(const struct eviction *limit) {
@@ -77,7 +81,7 @@ static bool spill_has_share(const struct eviction *limit) {
 
 static bool spill_is_borrower(struct eviction *limit) {
     return limit->limit_bytes != 0 && spill_has_share(limit) && eviction_totals(limit)->stubs != 0 &&
-           spill_can_evict(limit);
+           limit->store.spared_count < SPILL_REFUSED_MAX && spill_can_evict(limit);
 }
 
 /* A limit that can give back space on this shard, to one that lacks its share; else NULL. */
@@ -97,9 +101,9 @@ bool tier_spill__can_make_room(struct tier *tier, int db) {
     return spill_can_evict(limit) || spill_find_borrower(tier, limit) != NULL;
 }
 
-static bool spill_may_borrow(const struct tier *tier, const struct eviction *limit) {
-    return !memory_limits_has_dbs(tier->shard) || evict_policy_is_allkeys(limit->rules->policy) ||
-           eviction_is_ignored(tier->shard) || tier__is_loading(tier);
+static bool spill_must_borrow(const struct tier *tier, const struct eviction *limit) {
+    return memory_limits_has_dbs(tier->shard) && !eviction_is_ignored(tier->shard) &&
+           !tier__is_loading(tier) && spill_has_share(limit);
 }
 
 static bool spill_may_drop_any(struct eviction *limit) {
@@ -119,7 +123,8 @@ static enum spill_verdict spill_verdict(struct tier *tier, struct eviction *limi
         bool must_write = key_locks_has_shard_lock(&tier->shard->locks);
         return must_write && !tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WAIT : SPILL_DROP;
     }
-    if (tier__is_broken(tier) || (limit != NULL && !spill_may_borrow(tier, limit) && spill_has_share(limit)))
+    if (tier__is_broken(tier) ||
+        (limit != NULL && spill_must_borrow(tier, limit) && !spill_has_evictable(limit)))
         return SPILL_NEVER;
     if (tier__live_bytes(tier) >= atomic_load_explicit(&tier->file->ceiling_bytes, memory_order_relaxed))
         return limit != NULL && spill_find_borrower(tier, limit) != NULL ? SPILL_RECALL : SPILL_NEVER;
@@ -252,16 +257,35 @@ static double store_gain(struct shard *shard, const struct engine *engine, int d
                                                                           : 1));
 }
 
-static unsigned store_move(struct eviction *limit, const struct evict_victim *victim) {
-    struct tier *tier = limit->shard->tier;
-    spill_note_found(limit);
-    if (spill_verdict(tier, limit) != SPILL_RECALL)
-        return spill_value(tier, &tier->shard->engine, victim);
-    unsigned work = eviction_victim_evict(tier->spill.borrower, 1, UINT64_MAX);
-    ranking_publish(tier->spill.borrower);
+/* Evicts a key of the borrower. If it must keep some keys, those may have all of its space. So it then loses no key
+ * that is in RAM, and after SPILL_REFUSED_MAX of those in a row it is not asked until the next tick. */
+static unsigned spill_recall(struct tier *tier, struct eviction *borrower) {
+    struct evict_source keys = eviction_victim_source(borrower);
+    struct ranking_choice best = ranking_peek(borrower, &keys);
+    if (best.victim.entry != NULL && !spill_may_drop_any(borrower) &&
+        keyspace_tier_cold_bytes(&tier->cold.keyspace, best.victim.entry) == 0) {
+        evict_pool_pop(best.pool, keys.rules);
+        borrower->store.spared_count++;
+        tier->spill.has_given_up = true;
+        return 1;
+    }
+    borrower->store.spared_count = 0;
+    unsigned work = eviction_victim_evict(borrower, 1, UINT64_MAX);
+    ranking_publish(borrower);
     if (work != 0)
         tier__note_progress(tier);
     return work;
+}
+
+static unsigned store_move(struct eviction *limit, const struct evict_victim *victim) {
+    struct tier *tier = limit->shard->tier;
+    spill_note_found(limit);
+    if (spill_verdict(tier, limit) == SPILL_RECALL)
+        return spill_recall(tier, tier->spill.borrower);
+    if (!spill_must_borrow(tier, limit) || evict_is_eligible(victim->entry, limit->rules))
+        return spill_value(tier, &tier->shard->engine, victim);
+    spill_note_refused(tier, victim, true);
+    return 1;
 }
 
 static uint64_t store_capacity_bytes(const struct shard *shard) {
@@ -493,7 +517,7 @@ void tier_spill__tick(struct tier *tier) {
     tier->spill.has_given_up = false;
     tier_encoder_deinit(&tier->spill.encoder);
     MEMORY_LIMITS_FOR_EACH (limit, tier->shard) {
-        limit->store.refused_count = 0;
+        limit->store.refused_count = limit->store.spared_count = 0;
         spill_limit_search(tier, limit);
         tier->spill.has_given_up |= limit->store.unreachable_bytes != 0;
         if (limit->store.unreachable_bytes == 0 || tier->is_paused || spill_is_loading(tier))

@@ -75,6 +75,8 @@ struct eviction {
         size_t unreachable_bytes;   /* movable bytes that the search for a victim has given up on */
         int64_t searched_ms;        /* how long writes have waited for a search since one found a victim */
         unsigned refused_count;     /* victims in a row that could not move */
+        uint64_t rank_max;          /* a collection evicts the stubs with a higher rank; 0: not known yet */
+        unsigned spared_count;      /* victims in a row that would have given back no space */
         int64_t refused_live_bytes; /* of the store, at the last such victim */
     } store;
     /* During a global transaction; see I1 of held_usage.c. */

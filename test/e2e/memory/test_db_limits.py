@@ -447,9 +447,9 @@ def test_reserved_ram_is_not_lent_through_flash(new_server, flash_dir):
     assert used(other, 0) < 4 * MIB and stat(other, "flash_keys") == 0
 
 
-def start_with_flash(new_server, flash_dir, shards=2, **args):
+def start_with_flash(new_server, flash_dir, shards=2, cache_policy="allkeys-auto", **args):
     """CACHE and QUEUE each have an eighth of the RAM, and so of the file."""
-    limits = [CACHE, MIB, "allkeys-auto", QUEUE, MIB, "noeviction"]
+    limits = [CACHE, MIB, cache_policy, QUEUE, MIB, "noeviction"]
     return start(new_server, shards, limits, maxmemory=8 * MIB, flash_size="16mb", **flash_dir(), **args)
 
 
@@ -458,11 +458,11 @@ def batches(values):
     return (keys[at:at + 20] for at in range(0, len(keys), 20))
 
 
-def write_noise(client, count, prefix="k"):
+def write_noise(client, count, prefix="k", *options):
     """Sends SETs of 4 kB that do not compress, and returns the values that were accepted."""
     rng = random.Random(prefix)
     values = {f"{prefix}{i}": rng.randbytes(4000) for i in range(count)}
-    replies = [reply for part in batches(values) for reply in client.pipeline(*(("SET", key, values[key]) for key in part))]
+    replies = [reply for part in batches(values) for reply in client.pipeline(*(("SET", key, values[key], *options) for key in part))]
     assert all(reply == "OK" or is_oom(reply) for reply in replies)
     return {key: value for (key, value), reply in zip(values.items(), replies, strict=True) if reply == "OK"}
 
@@ -495,6 +495,29 @@ def test_a_flood_gives_back_the_flash_of_other_databases(new_server, flash_dir, 
     assert len(jobs) == 550 and dbstats(other)[QUEUE]["flash_bytes"] > MIB
     write_noise(flooder, 2500, "more")
     assert has_all(neighbour, kept) and has_all(queue, jobs)
+
+
+@pytest.mark.axes("change")
+@pytest.mark.parametrize("change", ["limit", "swap"])
+def test_keys_with_a_ttl_borrow_the_idle_file(new_server, flash_dir, change):
+    """The keys come under a limit whose share they exceed. Keys without a TTL could not give the space back."""
+    _, other, cache, _ = start_with_flash(new_server, flash_dir, cache_policy="volatile-lru")
+    pages = write_noise(other, 2000, "k", "EX", 3600)
+    assert other(*{"limit": ("CONFIG", "SET", "db-maxmemory", "0 1mb volatile-lru"), "swap": ("SWAPDB", 0, CACHE)}[change]) == "OK"
+    client, db = (other, 0) if change == "limit" else (cache, CACHE)
+    before = wait_until_within(client, db)
+    assert before["keys"] == len(pages) and before["flash_bytes"] > 2 * before["flash_share"]
+    assert len(write_noise(client, 1000, "lasting")) < 1000 and dbstats(client)[db]["flash_bytes"] < 1.25 * before["flash_share"]
+
+
+def test_a_borrower_loses_no_key_that_frees_no_flash(new_server, flash_dir):
+    """The cache has more than its share, but may then evict only its sessions, which are in RAM."""
+    _, other, cache, _ = start_with_flash(new_server, flash_dir)
+    write_noise(cache, 2200)
+    assert other("CONFIG", "SET", "db-maxmemory", f"{CACHE} 2mb volatile-lru") == "OK"
+    assert cache.pipeline(*(("SET", f"session{i}", 1, "EX", 3600) for i in range(100))) == ["OK"] * 100
+    assert len(write_noise(other, 4000)) == 4000
+    assert dbstats(other)[0]["evicted_keys"] > 0 and cache("DBSIZE") == 2300
 
 
 @pytest.mark.axes("warm")
