@@ -18,6 +18,13 @@ static void describe_duplicate(struct rdb_inserter *in, struct bytes key) {
     buf_deinit(&name);
 }
 
+/* A presized table has more room than one that has grown, which a limit may not have. So that one grows a little. */
+struct keyspace *rdb_insert_open_db(struct engine *engine, int db, size_t keys, struct budget *budget) {
+    struct keyspace *ks = engine_get_db(engine, db);
+    keyspace_reserve(ks, databases_limit_bytes(engine, db) != 0 ? keys - keys / 5 : keys, budget);
+    return ks;
+}
+
 bool rdb_insert_flush(struct rdb_inserter *in) {
     bool ok = true;
     for (unsigned i = 0; i < in->count; i++) {

@@ -26,3 +26,6 @@ bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keysp
 
 /* Stores the entries that still wait. Returns false, and fills `why`, if one was a duplicate. */
 bool rdb_insert_flush(struct rdb_inserter *in) ATTR_MUST_USE;
+
+/* Creates the keyspace of a database, with a table for about `keys` entries. */
+struct keyspace *rdb_insert_open_db(struct engine *engine, int db, size_t keys, struct budget *budget);

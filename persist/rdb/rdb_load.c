@@ -306,9 +306,8 @@ static bool insert(struct worker *w, const struct record *record, struct entry *
     }
     struct keyspace *ks = engine_find_db(engine, record->db);
     if (UNLIKELY(ks == NULL)) {
-        ks = engine_get_db(engine, record->db);
-        keyspace_reserve(ks, (size_t)(w->loader->db_keys[record->db] - 1) / w->options->engine_count,
-                         &w->meter.budget);
+        size_t keys = (size_t)(w->loader->db_keys[record->db] - 1) / w->options->engine_count;
+        ks = rdb_insert_open_db(engine, record->db, keys, &w->meter.budget);
     }
     w->keys++;
     if (!rdb_insert_put(&w->inserter, engine, ks, e, record->access))
