@@ -164,6 +164,7 @@ void tier_deinit(struct shard *shard) {
     if (tier == NULL)
         return;
     mem_exemption_end(&tier->spill.promoted);
+    tier_spill__drop_recall(tier);
     tier_promoted__clear(tier);
     tier_health__deinit(tier);
     tier_fetch__deinit(tier);

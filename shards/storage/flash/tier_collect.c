@@ -15,8 +15,8 @@
  *   I4  One free region is enough for a collection, however many holders it has. After a warm start with more shards,
  *       there may be fewer free regions than holders. Each holder then leaves its region of survivors to the next.
  *
- * A cache evicts in this way only while the file is over two thirds full, and it has two thirds of its own share. The
- * records of keys that may not be evicted are always copied, so a fuller file then means more copying. */
+ * A cache evicts in this way only while the file is over two thirds full, it has two thirds of its own share, and
+ * its RAM is full. The records of other keys are always copied, so a fuller file then means more copying. */
 #include "shards/storage/flash/tier_collect.h"
 
 #include "core/base/keyhash.h"
@@ -89,8 +89,8 @@ static struct engine *collect_find(const struct tier *tier, const struct tier_wa
     return NULL;
 }
 
-static bool collect_may_evict_from(const struct eviction *limit) {
-    return eviction_victim_may_evict(limit) &&
+static bool collect_may_evict_from(struct eviction *limit) {
+    return eviction_victim_may_evict(limit) && !eviction_has_spare_ram(limit) &&
            ranking_stored_bytes(limit) > ranking_store_share(limit) / 100 * COLLECT_FULL_PERCENT;
 }
 

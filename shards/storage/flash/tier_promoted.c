@@ -174,7 +174,7 @@ size_t tier_promoted__held_bytes(const struct tier *tier, const struct engine *e
     LINK_FOR_EACH (const struct promoted_value, value, &tier->promoted.held, in_held) {
         const struct entry *e =
             keyspace_tier_find_movable(engine_find_db(engine, value->db), value->node.hash);
-        bytes += e != NULL && (limit == NULL || limit == value->limit) ? entry_bytes(e) : 0;
+        bytes += e != NULL && limit == value->limit ? entry_bytes(e) : 0;
     }
     return bytes;
 }

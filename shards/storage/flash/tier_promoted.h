@@ -24,7 +24,7 @@ unsigned tier_promoted__forget(struct tier *tier, const struct evict_victim *vic
 /* True if the value with this hash is *held*: it changes too often to move. */
 bool tier_promoted__is_held(const struct tier *tier, uint64_t hash);
 
-/* The entry_bytes of the held values of an engine that belong to a limit; with NULL, of all. */
+/* The entry_bytes of the held values of an engine that belong to a limit. */
 size_t tier_promoted__held_bytes(const struct tier *tier, const struct engine *engine,
                                  const struct eviction *limit);
 

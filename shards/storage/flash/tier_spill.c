@@ -7,7 +7,8 @@
  *   its share            it *borrows*, for keys it may evict    it evicts, or refuses writes
  *
  * Other keys could not give the space back, so the file is full for them at the share. A load and a replica take what
- * they need. A borrower evicts on the shard that spills, so it must have keys there.
+ * they need. A borrower gives space back on the shard that spills, so it must have keys there. While it has room in
+ * RAM, its values return there instead of being evicted.
  *
  * The documents under the prefix of a search index stay in RAM about 16 times as long as other values. A value that
  * *should stay* is also kept much longer than others of its size: a collection of over 64 KiB that has returned, or
@@ -18,6 +19,8 @@
  *   I2  The keys of the movable values may stay locked. If writes or a load have waited SPILL_PATIENCE_MS for searches
  *       that find nothing, the store is closed to those values, so the policy applies. It opens again as soon as
  *       there are others, or a search finds one.
+ *   I3  A load spills only values of a limit whose data exceeds its RAM. Any more would take the space in the file that
+ *       another limit had before. eviction_shared.loaded_bytes is the sum of the shards' store.loaded_bytes.
  *
  * A shard that must spill and has nothing to do looks again every millisecond. Other shards free memory without telling
  * it, and it may be holding writes back. */
@@ -27,6 +30,7 @@
 #include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/exec/databases.h"
+#include "core/value/hash.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/request/waiting/cold_budget.h"
@@ -34,6 +38,7 @@
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_large.h"
 #include "shards/storage/flash/tier_promoted.h"
+#include "shards/storage/flash/tier_read.h"
 #include "shards/storage/flash/tier_wanted.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction.h"
@@ -54,15 +59,16 @@ enum {
     SPILL_UNPLANNED_KEPT =
         4,                /* the latest such values stay in RAM, since the next commands may use them again */
     SPILL_SETTLE_MS = 10, /* see spill_admit_promoted */
-    SPILL_LOAD_WORK = 1024,           /* in keys, per event loop iteration of a load */
-    SPILL_LOAD_LARGE_BYTES = 1 << 20, /* see tier_load_needs_turn */
+    SPILL_LOAD_WORK = 1024, /* in keys, per event loop iteration of a load */
+    SPILL_LOAD_LARGE_BYTES =
+        1 << 20, /* more than the buffers of a loading thread; see tier_load_needs_turn */
 };
 
 enum spill_verdict {
     SPILL_WRITE,
-    SPILL_WAIT,   /* for a write, a collection, the move of a large value, or an interrupted command */
+    SPILL_WAIT,   /* for a write, a collection, a recall, a large move, or an interrupted command */
     SPILL_DROP,   /* evict the victim instead, to spare the device or because that has failed */
-    SPILL_RECALL, /* evict a key of a borrower first */
+    SPILL_RECALL, /* a borrower must give back space first */
     SPILL_NEVER,  /* the file is full, or the device has failed and the victim may not be evicted */
 };
 
@@ -127,30 +133,30 @@ static enum spill_verdict spill_verdict(struct tier *tier, struct eviction *limi
         (limit != NULL && spill_must_borrow(tier, limit) && !spill_has_evictable(limit)))
         return SPILL_NEVER;
     if (tier__live_bytes(tier) >= atomic_load_explicit(&tier->file->ceiling_bytes, memory_order_relaxed))
-        return limit != NULL && spill_find_borrower(tier, limit) != NULL ? SPILL_RECALL : SPILL_NEVER;
+        return limit == NULL || spill_find_borrower(tier, limit) == NULL ? SPILL_NEVER
+               : tier->spill.recall != NULL                              ? SPILL_WAIT
+                                                                         : SPILL_RECALL;
     return tier->large.move == NULL && tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WRITE : SPILL_WAIT;
 }
 
-/* Here and below, a `limit` of NULL stands for all values of `engine`, as in a load. Otherwise that is the shard's. */
-static size_t spill_movable_bytes(const struct engine *engine, struct eviction *limit) {
-    return limit != NULL ? eviction_totals(limit)->classes[KEYSPACE_MOVABLE].bytes
-                         : DATABASES_TOTAL(engine, classes[KEYSPACE_MOVABLE].bytes);
+/* `engine` is the shard's, or one that it is loading. */
+static size_t spill_movable_bytes(const struct engine *engine, const struct eviction *limit) {
+    struct keyspace_totals own;
+    return eviction_totals_in(limit, engine, &own)->classes[KEYSPACE_MOVABLE].bytes;
 }
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine, struct eviction *limit) {
-    const struct eviction *own = limit != NULL ? limit : tier->shard->eviction;
     return spill_movable_bytes(engine, limit) >
-               MAX_OF(own->store.unreachable_bytes,
+               MAX_OF(limit->store.unreachable_bytes,
                       tier_promoted__held_bytes(tier, engine, limit)) && /* I2 */
-           (own->store.refused_count < SPILL_REFUSED_MAX ||
-            tier__live_bytes(tier) < own->store.refused_live_bytes);
+           (limit->store.refused_count < SPILL_REFUSED_MAX ||
+            tier__live_bytes(tier) < limit->store.refused_live_bytes);
 }
 
 /* Counts the victims that cannot move. After SPILL_REFUSED_MAX in a row, none of that limit is tried until the next
  * tick, or until deletions have made room. A load would otherwise fill the RAM meanwhile. */
 static void spill_note_refused(struct tier *tier, const struct evict_victim *victim, bool is_refused) {
-    struct eviction *limit =
-        tier__is_loading(tier) ? tier->shard->eviction : memory_limits_of(tier->shard, victim->db);
+    struct eviction *limit = memory_limits_of(tier->shard, victim->db);
     limit->store.refused_count = is_refused ? limit->store.refused_count + 1 : 0;
     limit->store.refused_live_bytes = tier__live_bytes(tier);
     tier->spill.has_given_up |= is_refused;
@@ -213,13 +219,13 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
     return work;
 }
 
-/* The engine with the most movable bytes, or NULL if none can spill. */
-static struct engine *spill_choose_engine(struct tier *tier) {
+/* The engine with the most movable bytes of a limit, or NULL if none can spill. */
+static struct engine *spill_choose_engine(struct tier *tier, struct eviction *limit) {
     struct engine *best = NULL;
     for (size_t i = 0; i < tier->engines.count; i++) {
         struct engine *engine = tier->engines.items[i];
-        if (spill_has_victims(tier, engine, NULL) &&
-            (best == NULL || spill_movable_bytes(engine, NULL) > spill_movable_bytes(best, NULL)))
+        if (spill_has_victims(tier, engine, limit) &&
+            (best == NULL || spill_movable_bytes(engine, limit) > spill_movable_bytes(best, limit)))
             best = engine;
     }
     return spill_verdict(tier, NULL) <= SPILL_WAIT ? best : NULL;
@@ -239,8 +245,8 @@ static enum ranking_store_state store_state(struct eviction *limit) {
         return RANKING_STORE_MOVING;
     /* A load fills other engines, whose values are soon the shard's. */
     if (!spill_has_victims(tier, &shard->engine, limit))
-        return tier__is_loading(tier) && spill_choose_engine(tier) != NULL ? RANKING_STORE_BUSY
-                                                                           : RANKING_STORE_CLOSED;
+        return tier__is_loading(tier) && spill_choose_engine(tier, limit) != NULL ? RANKING_STORE_BUSY
+                                                                                  : RANKING_STORE_CLOSED;
     return verdict == SPILL_WAIT ? RANKING_STORE_BUSY : RANKING_STORE_READY;
 }
 
@@ -257,19 +263,60 @@ static double store_gain(struct shard *shard, const struct engine *engine, int d
                                                                           : 1));
 }
 
-/* Evicts a key of the borrower. If it must keep some keys, those may have all of its space. So it then loses no key
- * that is in RAM, and after SPILL_REFUSED_MAX of those in a row it is not asked until the next tick. */
+/* Brings the value that has been read back into RAM. Its key is evicted if it proves too large, or is unreadable. */
+static void spill_end_recall(struct tier *tier, [[maybe_unused]] void *ctx) {
+    struct shard *shard = tier->shard;
+    struct evict_victim key = tier->spill.recalled;
+    struct keyspace *ks = engine_find_db(&shard->engine, key.db);
+    struct eviction *limit = memory_limits_of(shard, key.db);
+    struct entry *value = NULL;
+    key.entry =
+        tier__find_stub(ks, buf_bytes(&tier->spill.recalled_name), key.hash, tier->spill.recall->location);
+    bool may_change = key.entry != NULL && !tier->is_paused && !tier__is_broken(tier) &&
+                      !ranking_is_in_use(shard, key.hash);
+    if (may_change && tier_read__decode(tier->spill.recall, key.entry, &value) == ERR_OK &&
+        eviction_fits(limit, eviction_is_of_server(limit) ? 0 : entry_bytes(value))) {
+        hash_share(value, databases_hash_names(&shard->engine, key.db));
+        keyspace_tier_exchange(ks, key.hash, key.entry, value);
+        value = key.entry;
+    } else if (may_change) {
+        (void)!eviction_victim_try_evict(shard, &key);
+    }
+    entry_free(value);
+    tier_spill__drop_recall(tier);
+    eviction_publish(limit);
+    tier__note_progress(tier);
+}
+
+void tier_spill__drop_recall(struct tier *tier) {
+    tier_read__free(tier->spill.recall);
+    tier->spill.recall = NULL;
+    buf_deinit(&tier->spill.recalled_name);
+}
+
+/* Takes space from the borrower. If it must keep some keys, those may have all of its space. So it then loses no key
+ * that is in RAM, nor while it has room there. After SPILL_REFUSED_MAX of those in a row it is not asked until the next
+ * tick. */
 static unsigned spill_recall(struct tier *tier, struct eviction *borrower) {
     struct evict_source keys = eviction_victim_source(borrower);
     struct ranking_choice best = ranking_peek(borrower, &keys);
-    if (best.victim.entry != NULL && !spill_may_drop_any(borrower) &&
-        keyspace_tier_cold_bytes(&tier->cold.keyspace, best.victim.entry) == 0) {
+    const struct entry *e = best.victim.entry;
+    size_t cold_bytes = e != NULL ? keyspace_tier_cold_bytes(&tier->cold.keyspace, e) : 0;
+    if (e != NULL && cold_bytes == 0 && (!spill_may_drop_any(borrower) || eviction_has_spare_ram(borrower))) {
         evict_pool_pop(best.pool, keys.rules);
         borrower->store.spared_count++;
         tier->spill.has_given_up = true;
         return 1;
     }
     borrower->store.spared_count = 0;
+    if (cold_bytes != 0 && eviction_fits(borrower, cold_bytes)) {
+        tier->spill.recalled = best.victim;
+        buf_put_bytes(&tier->spill.recalled_name, entry_key(e));
+        tier->spill.recall = tier_read__new(tier, entry_location(e));
+        tier_read__start(tier->spill.recall, TIER_QUEUE_LARGE, spill_end_recall, NULL);
+        evict_pool_pop(best.pool, keys.rules);
+        return 1;
+    }
     unsigned work = eviction_victim_evict(borrower, 1, UINT64_MAX);
     ranking_publish(borrower);
     if (work != 0)
@@ -336,32 +383,87 @@ static bool spill_is_loading(const struct tier *tier) {
     return !tier->is_paused && tier__is_loading(tier);
 }
 
+static void spill_set_loaded(struct eviction *limit, size_t bytes) { /* I3 */
+    if (bytes != limit->store.loaded_bytes)
+        atomic_fetch_add_explicit(&limit->shared->loaded_bytes, bytes - limit->store.loaded_bytes,
+                                  memory_order_relaxed);
+    limit->store.loaded_bytes = bytes;
+}
+
+static uint64_t spill_loaded_bytes(const struct eviction *limit) {
+    return atomic_load_explicit(&limit->shared->loaded_bytes, memory_order_relaxed);
+}
+
+/* Publishes the data of each limit in all of the shard's engines. That of maxmemory includes the others. */
+static void spill_publish_loaded(struct tier *tier) {
+    MEMORY_LIMITS_FOR_EACH (limit, tier->shard) {
+        size_t bytes = 0;
+        for (size_t i = 0; i < tier->engines.count; i++)
+            bytes += eviction_is_of_server(limit) ? engine_dataset_bytes(tier->engines.items[i])
+                                                  : databases_used_bytes(tier->engines.items[i], limit->db);
+        spill_set_loaded(limit, bytes);
+    }
+}
+
+/* I3. The buffers of the load are no data, but large values that are not complete yet are. */
+static int64_t spill_loaded_excess(struct eviction *limit) {
+    struct shard *shard = limit->shard;
+    int64_t bytes = (int64_t)spill_loaded_bytes(limit);
+    if (eviction_is_of_server(limit)) {
+        bytes = MAX_OF(bytes + (int64_t)shard->server->base_bytes,
+                       (int64_t)eviction_published_bytes(shard->server) -
+                           (int64_t)shard->server->shard_count * SPILL_LOAD_LARGE_BYTES);
+        MEMORY_LIMITS_FOR_EACH (db, shard) {
+            if (db == limit)
+                continue;
+            uint64_t used = spill_loaded_bytes(db);
+            uint64_t reserved =
+                (uint64_t)atomic_load_explicit(&db->shared->reserved_limit, memory_order_relaxed);
+            bytes += (int64_t)MAX_OF(MIN_OF(used, db->limit_bytes), reserved) - (int64_t)used;
+        }
+    }
+    return bytes - (int64_t)MIN_OF(limit->limit_bytes, INT64_MAX);
+}
+
+static bool spill_load_needs_room(struct eviction *limit) {
+    return !eviction_fits(limit->shard->eviction, 0) && spill_loaded_excess(limit) > 0;
+}
+
 /* No reclaim run may start during a load, and none would see the engines that are being filled. So each shard spills
  * its own values then. */
-static void spill_for_load(struct tier *tier) {
-    struct engine *engine = spill_choose_engine(tier);
+static void spill_for_load(struct tier *tier, struct eviction *limit) {
+    struct engine *engine = spill_load_needs_room(limit) ? spill_choose_engine(tier, limit) : NULL;
     struct evict_pool pool = {0};
     if (engine == NULL)
         return;
-    for (unsigned work = 0; work < SPILL_LOAD_WORK && spill_verdict(tier, NULL) == SPILL_WRITE &&
-                            !eviction_fits(tier->shard->eviction, 0);
+    for (unsigned work = 0;
+         work < SPILL_LOAD_WORK && spill_verdict(tier, NULL) == SPILL_WRITE && spill_load_needs_room(limit);
          work++) {
-        struct evict_victim victim = ranking_pop_movable(tier->shard, engine, &pool);
+        struct evict_victim victim = ranking_pop_movable(limit, engine, &pool);
         if (victim.entry == NULL)
             break;
-        spill_note_found(tier->shard->eviction);
+        spill_note_found(limit);
         work += spill_value(tier, engine, &victim);
+        spill_publish_loaded(tier);
     }
     evict_pool_deinit(&pool);
     spill_come_back(tier, spill_verdict(tier, NULL) == SPILL_WRITE);
 }
 
+static bool spill_holds_up_load(struct tier *tier, struct eviction *limit) {
+    uint64_t maxmemory = tier->shard->eviction->limit_bytes;
+    return maxmemory != 0 && spill_is_loading(tier) &&
+           eviction_total_bytes(tier->shard->eviction) > maxmemory + maxmemory / MEMORY_MARGIN_DIVISOR &&
+           spill_loaded_excess(limit) > (int64_t)(limit->limit_bytes / MEMORY_MARGIN_DIVISOR) &&
+           spill_choose_engine(tier, limit) != NULL;
+}
+
 bool tier_spill__is_behind_load(struct tier *tier) {
-    uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
-    bool is_behind = tier->large.move != NULL ||
-                     (limit != 0 && spill_is_loading(tier) &&
-                      eviction_total_bytes(tier->shard->eviction) > limit + limit / MEMORY_MARGIN_DIVISOR &&
-                      spill_choose_engine(tier) != NULL);
+    bool is_behind = tier->large.move != NULL;
+    if (spill_is_loading(tier) && !eviction_fits(tier->shard->eviction, 0))
+        spill_publish_loaded(tier);
+    MEMORY_LIMITS_FOR_EACH (limit, tier->shard)
+        is_behind = is_behind || spill_holds_up_load(tier, limit);
     if (is_behind)
         spill_come_back(tier, spill_verdict(tier, NULL) == SPILL_WRITE);
     return is_behind;
@@ -471,8 +573,11 @@ void tier_spill__run(struct tier *tier) {
             memory_reclaim_unstick(limit); /* a full file opens the gate, so evictions must begin at once */
         }
     }
-    if (spill_is_loading(tier) && !eviction_fits(shard->eviction, 0))
-        spill_for_load(tier);
+    if (spill_is_loading(tier)) {
+        spill_publish_loaded(tier);
+        MEMORY_LIMITS_FOR_EACH (limit, shard)
+            spill_for_load(tier, limit);
+    }
     bool holds_gate = !tier->is_paused && memory_limits_ask_pending(shard, spill_reclaim);
     if (holds_gate != tier->spill.holds_gate)
         gate_cause_set(shard->server, GATE_CAUSE_FLASH, holds_gate);
@@ -496,7 +601,7 @@ bool tier_spill__needs_owner(struct tier *tier) {
 static void spill_limit_search(struct tier *tier, struct eviction *limit) {
     struct shard *shard = tier->shard;
     int64_t tick_ns = shard->next_tick_ns - io_now_ns(shard->io);
-    bool is_for_load = eviction_is_of_server(limit) && tier_spill__is_behind_load(tier);
+    bool is_for_load = spill_holds_up_load(tier, limit);
     bool is_for_writes =
         tier->spill.holds_gate && limit->reclaim.state == RECLAIM_STUCK && spill_is_behind(limit);
     if (!(is_for_load || is_for_writes) || spill_verdict(tier, limit) == SPILL_WAIT ||
@@ -505,8 +610,8 @@ static void spill_limit_search(struct tier *tier, struct eviction *limit) {
     limit->store.searched_ms += tick_ns / NS_PER_MS;
     if (limit->store.searched_ms < SPILL_PATIENCE_MS)
         return;
-    const struct engine *engine = is_for_load ? spill_choose_engine(tier) : NULL;
-    limit->store.unreachable_bytes = spill_movable_bytes(engine, engine != NULL ? NULL : limit);
+    const struct engine *engine = is_for_load ? spill_choose_engine(tier, limit) : &shard->engine;
+    limit->store.unreachable_bytes = spill_movable_bytes(engine, limit);
     limit->store.searched_ms = 0;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Shard %u finds no value that can move to flash now. Until it does, maxmemory-policy applies",
@@ -518,6 +623,8 @@ void tier_spill__tick(struct tier *tier) {
     tier_encoder_deinit(&tier->spill.encoder);
     MEMORY_LIMITS_FOR_EACH (limit, tier->shard) {
         limit->store.refused_count = limit->store.spared_count = 0;
+        if (!tier__is_loading(tier))
+            spill_set_loaded(limit, 0);
         spill_limit_search(tier, limit);
         tier->spill.has_given_up |= limit->store.unreachable_bytes != 0;
         if (limit->store.unreachable_bytes == 0 || tier->is_paused || spill_is_loading(tier))

@@ -24,6 +24,9 @@ bool tier_spill__needs_owner(struct tier *tier);
 /* Gives up a search for values to move that has held writes for too long, and tries again after that. */
 void tier_spill__tick(struct tier *tier);
 
+/* Gives up the read of a value that a borrower is taking back into RAM, if there is one. */
+void tier_spill__drop_recall(struct tier *tier);
+
 /* True if evictions can make room in a full file for a value of this database. */
 bool tier_spill__can_make_room(struct tier *tier, int db);
 

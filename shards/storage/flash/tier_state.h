@@ -103,10 +103,13 @@ struct tier {
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
-        struct eviction *borrower; /* the last result of spill_find_borrower */
-        bool has_given_up;         /* on some limit's values, so the next tick must try again */
-        size_t loaded_keys;        /* at the last tier_spill__load_needs_turn */
-        int64_t loose_bytes;       /* the lowest spill_loose_bytes since loaded_keys changed */
+        struct eviction *borrower;    /* the last result of spill_find_borrower */
+        struct tier_read *recall;     /* of a borrower's value that returns to RAM; may be NULL */
+        struct evict_victim recalled; /* that value's key; the entry may be gone */
+        struct buf recalled_name;
+        bool has_given_up;   /* on some limit's values, so the next tick must try again */
+        size_t loaded_keys;  /* at the last tier_spill__load_needs_turn */
+        int64_t loose_bytes; /* the lowest spill_loose_bytes since loaded_keys changed */
         unsigned published_verdict;
         int64_t progress_ns;           /* when spill_admit_promoted last saw progress */
         struct mem_exemption promoted; /* values that writes have promoted, and that do not count yet */

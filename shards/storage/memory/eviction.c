@@ -77,16 +77,20 @@ const struct eviction *eviction_of_shard(const struct eviction *eviction, unsign
                                            : &eviction->shared->shards[index];
 }
 
-const struct keyspace_totals *eviction_totals(struct eviction *eviction) {
-    const struct engine *engine = &eviction->shard->engine;
+const struct keyspace_totals *eviction_totals_in(const struct eviction *eviction, const struct engine *engine,
+                                                 struct keyspace_totals *scratch) {
     if (LIKELY(eviction_is_of_server(eviction)))
         return &engine->databases->unlimited;
     const struct keyspace *ks = engine_find_db(engine, eviction->db);
     if (ks != NULL)
-        keyspace_own_totals(ks, &eviction->totals);
+        keyspace_own_totals(ks, scratch);
     else
-        eviction->totals = (struct keyspace_totals){0};
-    return &eviction->totals;
+        *scratch = (struct keyspace_totals){0};
+    return scratch;
+}
+
+const struct keyspace_totals *eviction_totals(struct eviction *eviction) {
+    return eviction_totals_in(eviction, &eviction->shard->engine, &eviction->totals);
 }
 
 uint64_t eviction_data_bytes(const struct eviction *eviction) {
@@ -362,6 +366,10 @@ ATTR_LINK_INLINE bool eviction_fits(struct eviction *eviction, uint64_t bytes) {
     return eviction->limit_bytes == 0 ||
            LIKELY(eviction_read_total(eviction) + bytes <= eviction->limit_bytes) ||
            !eviction_has_target(eviction);
+}
+
+bool eviction_has_spare_ram(struct eviction *eviction) {
+    return eviction_fits(eviction, eviction_margin_bytes(eviction));
 }
 
 /* Returns the total from which the margins count: the limit, or inherited_bytes if that is higher. */

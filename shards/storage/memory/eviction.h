@@ -18,6 +18,7 @@
 
 #include <stdatomic.h>
 
+struct engine;
 struct server;
 struct shard;
 
@@ -74,6 +75,7 @@ struct eviction {
         size_t staying_bytes;       /* the RAM of the movable values that should stay while they are used */
         size_t unreachable_bytes;   /* movable bytes that the search for a victim has given up on */
         int64_t searched_ms;        /* how long writes have waited for a search since one found a victim */
+        size_t loaded_bytes;        /* during a load: the data in RAM, in all of the shard's engines */
         unsigned refused_count;     /* victims in a row that could not move */
         uint64_t rank_max;          /* a collection evicts the stubs with a higher rank; 0: not known yet */
         unsigned spared_count;      /* victims in a row that would have given back no space */
@@ -95,6 +97,7 @@ struct eviction_shared {
     alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
     atomic_uint offer_period; /* in which the sleeping shards were last asked for new offers. Only a hint. */
     alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_CLASS_COUNT]; /* I4 of ranking.c */
+    _Atomic uint64_t loaded_bytes; /* I3 of tier_spill.c. Only a hint. */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
     alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
     alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas merge_lock;
@@ -122,6 +125,10 @@ void eviction_reserve(struct eviction *eviction, uint64_t bytes);
 
 /* The sums over this shard's keys that the limit may evict, compress or move. Borrowed until one of them changes. */
 const struct keyspace_totals *eviction_totals(struct eviction *eviction);
+
+/* Like eviction_totals, for an engine that the shard may be loading. The result may be `scratch`. */
+const struct keyspace_totals *eviction_totals_in(const struct eviction *eviction, const struct engine *engine,
+                                                 struct keyspace_totals *scratch);
 
 /* Estimates what evicting all those keys would free. For maxmemory, it loops over the databases. */
 uint64_t eviction_data_bytes(const struct eviction *eviction);
@@ -174,6 +181,9 @@ bool eviction_has_limit(const struct eviction *eviction);
 
 /* True if the total plus `bytes` is within the limit, or none applies. */
 bool eviction_fits(struct eviction *eviction, uint64_t bytes);
+
+/* True if the total is more than a margin below the limit. */
+bool eviction_has_spare_ram(struct eviction *eviction);
 
 /* Returns the bytes that one command may add: the free memory and, if keys can be evicted, a quarter of the limit.
  * Returns UINT64_MAX if no limit applies. Commands that can add much more than the size of their arguments ask this

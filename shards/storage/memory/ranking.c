@@ -279,11 +279,11 @@ bool ranking_finds_movable(struct eviction *eviction) {
     return peek_value(eviction, KEYSPACE_MOVABLE, SHORT_OF_VALUE_RAM).entry != NULL;
 }
 
-/* Among the limited databases with values of this class, the one that is fullest, judged by this shard's part. Returns
+/* Among the limited databases with compressible values, the one that is fullest, judged by this shard's part. Returns
  * EVICTION_SERVER instead if that is within its limit, and the databases without a limit have such values. */
-static int fullest_db(const struct engine *engine, enum keyspace_class class, double *fill_out) {
+static int fullest_db(const struct engine *engine, double *fill_out) {
     const struct config_db_limits *limits = &config_memory(engine->config)->db_maxmemory;
-    *fill_out = engine->databases->unlimited.classes[class].count != 0 ? 1 : 0;
+    *fill_out = engine->databases->unlimited.classes[KEYSPACE_COMPRESSIBLE].count != 0 ? 1 : 0;
     int result = EVICTION_SERVER;
     for (const struct config_db_limit *limit = limits->items; limit != limits->items + limits->count;
          limit++) {
@@ -294,7 +294,7 @@ static int fullest_db(const struct engine *engine, enum keyspace_class class, do
         keyspace_own_totals(ks, &totals);
         double fill =
             (double)databases_used_bytes(engine, limit->db) * engine->shard_count / (double)limit->bytes;
-        if (totals.classes[class].count != 0 && fill > *fill_out) {
+        if (totals.classes[KEYSPACE_COMPRESSIBLE].count != 0 && fill > *fill_out) {
             *fill_out = fill;
             result = limit->db;
         }
@@ -304,15 +304,12 @@ static int fullest_db(const struct engine *engine, enum keyspace_class class, do
 
 double ranking_compressible_fill(const struct engine *engine) {
     double fill;
-    (void)fullest_db(engine, KEYSPACE_COMPRESSIBLE, &fill);
+    (void)fullest_db(engine, &fill);
     return fill;
 }
 
-static struct evict_victim pop_value(struct shard *shard, struct engine *engine, struct evict_pool *pool,
-                                     enum shortage shortage) {
-    double fill;
-    int db =
-        fullest_db(engine, shortage == SHORT_OF_PLAIN_RAM ? KEYSPACE_COMPRESSIBLE : KEYSPACE_MOVABLE, &fill);
+static struct evict_victim pop_value(struct shard *shard, struct engine *engine, int db,
+                                     struct evict_pool *pool, enum shortage shortage) {
     struct search search = {.source = {.dbs = engine->dbs,
                                        .db_count = engine->db_end,
                                        .group = &engine->databases->unlimited,
@@ -340,11 +337,13 @@ static struct evict_victim pop_value(struct shard *shard, struct engine *engine,
 
 struct evict_victim ranking_pop_compressible(struct shard *shard, struct engine *engine,
                                              struct evict_pool *pool) {
-    return pop_value(shard, engine, pool, SHORT_OF_PLAIN_RAM);
+    double fill;
+    return pop_value(shard, engine, fullest_db(engine, &fill), pool, SHORT_OF_PLAIN_RAM);
 }
 
-struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool) {
-    return pop_value(shard, engine, pool, SHORT_OF_VALUE_RAM);
+struct evict_victim ranking_pop_movable(struct eviction *eviction, struct engine *engine,
+                                        struct evict_pool *pool) {
+    return pop_value(eviction->shard, engine, eviction->db, pool, SHORT_OF_VALUE_RAM);
 }
 
 bool ranking_can_move(struct eviction *eviction) {

@@ -116,11 +116,12 @@ struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict
  * judged by this shard's part. At most 1 if none is above its limit. */
 double ranking_compressible_fill(const struct engine *engine);
 
-/* These take the best value to move or compress from `pool`, for the shard's engine or one that it is loading. It
- * is one of the database that is furthest above its limit, or else of those without a limit. */
+/* These take the best value to move or compress from `pool`, for the shard's engine or one that it is loading. The
+ * first takes one of the database that is furthest above its limit, or else of those without a limit. */
 struct evict_victim ranking_pop_compressible(struct shard *shard, struct engine *engine,
                                              struct evict_pool *pool);
-struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool);
+struct evict_victim ranking_pop_movable(struct eviction *eviction, struct engine *engine,
+                                        struct evict_pool *pool);
 
 /* The rank of an eligible stub in a full store. Its low bits come from `hash`, so that few ranks are equal. */
 uint64_t ranking_of_stub(const struct eviction *eviction, const struct entry *stub, uint64_t hash);

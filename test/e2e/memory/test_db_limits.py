@@ -529,6 +529,17 @@ def test_a_borrower_loses_no_key_that_frees_no_flash(new_server, flash_dir):
     assert dbstats(other)[0]["evicted_keys"] > 0 and cache("DBSIZE") == 2300
 
 
+def test_a_borrower_with_free_ram_gives_back_flash_without_losing_keys(new_server, flash_dir):
+    """With its new limit, the cache still has more than its share. The others need about 1 MB of that."""
+    _, other, cache, _ = start_with_flash(new_server, flash_dir)
+    pages = write_noise(cache, 2100)
+    wait_until_within(cache, CACHE)
+    assert other("CONFIG", "SET", "db-maxmemory", f"{CACHE} 3mb allkeys-auto {QUEUE} 0 noeviction") == "OK"
+    before = dbstats(other)[CACHE]["flash_bytes"]
+    assert other("CONFIG", "SET", "maxmemory-policy", "noeviction") == "OK" and len(write_noise(other, 3300)) == 3300
+    assert dbstats(other)[CACHE]["flash_bytes"] < before and stat(other, "evicted_keys") == 0 and has_all(cache, pages)
+
+
 @pytest.mark.axes("warm")
 @pytest.mark.parametrize("warm", ["no", "yes"])
 def test_databases_that_fill_ram_and_flash_fit_after_a_restart(new_server, flash_dir, warm):
@@ -539,6 +550,28 @@ def test_databases_that_fill_ram_and_flash_fit_after_a_restart(new_server, flash
     other = server.start().client()
     assert [wait_until_within(other, db)["keys"] for db in (CACHE, QUEUE)] == [600, 600] and other("DBSIZE") == 3100
     assert client_of(server, QUEUE)("SET", "more", VALUE) == "OK"
+
+
+@pytest.mark.parametrize("way", ["aof", "base", "sync"])
+def test_a_load_takes_no_more_flash_than_the_data_had(new_server, flash_dir, way):
+    """Neither the load's buffers nor the RAM that is reserved for a database may push its values out."""
+    def start_one():
+        return start(new_server, 8, [CACHE, 3 * MIB, "allkeys-lru", QUEUE, 3 * MIB, "noeviction"], "noeviction", 8 * MIB, flash_size="16mb",
+                     warm_restart="no", appendonly="yes" if way in ("aof", "base") else "no", **flash_dir())
+
+    server, other, *clients = start_one()
+    assert [len(write_noise(client, 900)) for client in clients] == [900, 900]
+    before = [wait_until_within(other, db)["flash_bytes"] for db in (CACHE, QUEUE)]
+    if way == "sync":
+        assert (other := start_one()[1])("REPLICAOF", "127.0.0.1", server.port) == "OK"
+        wait_for_info(other, "replication", "master_link_status", "up")
+    else:
+        assert way == "aof" or "started" in other("BGREWRITEAOF")
+        wait_for_info(other, "persistence", "aof_rewrite_in_progress", 0)
+        assert server.terminate() == 0
+        other = server.start().client()
+    for db, flash_bytes in zip((CACHE, QUEUE), before, strict=True):
+        assert dbstats(other)[db]["keys"] == 900 and dbstats(other)[db]["flash_bytes"] < flash_bytes + MIB // 4
 
 
 # ---- usage
