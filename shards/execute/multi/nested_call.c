@@ -13,6 +13,8 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
+#include "core/exec/cold.h"
 #include "core/exec/lent.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/multi/himport.h"
@@ -157,6 +159,33 @@ static bool nested_names_channels(const struct shard *shard, const struct comman
            (command->attempt == ATTEMPT_COUNTS_SUBSCRIBERS && !port_request_is_running(shard));
 }
 
+/* The keys of a call. Most calls have one, for which nothing is allocated. */
+struct nested_keys {
+    struct key_list list;
+    struct key_ref only;
+};
+
+static void nested_keys_init(struct nested_keys *keys, const struct shard *shard,
+                             const struct nested_call *call) {
+    const struct command *command = call->command;
+    const struct command_keyspec *spec = command->keys;
+    if (command->scope != SCOPE_KEY || command->keyspec_count != 1 || spec->find != KEYFIND_RANGE ||
+        spec->first != spec->last || spec->first >= call->argc || command->id == COMMAND_MOVE) {
+        key_list_init(&keys->list);
+        key_list_add_command(&keys->list, shard->server, command, call->argc, call->argv, *call->db);
+        return;
+    }
+    struct bytes name = call->argv[spec->first];
+    keys->only = (struct key_ref){name, *call->db, shard_of_key(shard->server, name),
+                                  cold_needs_values(command, call->argc, call->argv)};
+    keys->list = (struct key_list){.items = &keys->only, .count = 1};
+}
+
+static void nested_keys_deinit(struct nested_keys *keys) {
+    if (keys->list.items != &keys->only)
+        key_list_deinit(&keys->list);
+}
+
 /* Gets an attempt what its next call needs. Returns false if the attempt has failed. */
 static bool nested_prepare(const struct shard *shard, struct exec *outer, const struct nested_call *call) {
     struct undo *undo = outer->undo;
@@ -174,11 +203,11 @@ static bool nested_prepare(const struct shard *shard, struct exec *outer, const 
     if (command->scope == SCOPE_CONN || command->scope == SCOPE_SUBSCRIBERS ||
         command->group == GROUP_SCRIPTING)
         return true;
-    struct key_list keys;
-    key_list_init(&keys);
-    key_list_add_command(&keys, shard->server, command, call->argc, call->argv, *call->db);
-    bool has_keys = nested_get_keys(shard, outer, &keys, command_may_write(command)); /* includes PFCOUNT */
-    key_list_deinit(&keys);
+    struct nested_keys keys;
+    nested_keys_init(&keys, shard, call);
+    bool has_keys =
+        nested_get_keys(shard, outer, &keys.list, command_may_write(command)); /* as PFCOUNT does */
+    nested_keys_deinit(&keys);
     return has_keys;
 }
 
@@ -303,13 +332,13 @@ static bool nested_is_provided(const struct exec *outer, const struct nested_cal
     if (nested_can_access_all(shard, outer) || outer->part != NULL)
         return true;
     bool is_provided = !nested_needs_all(call->command);
-    struct key_list keys;
-    key_list_init(&keys);
-    if (call->command->scope != SCOPE_CONN && call->command->scope != SCOPE_SUBSCRIBERS)
-        key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
-    for (unsigned i = 0; i < keys.count; i++)
-        is_provided &= nested_can_access_key(shard, outer, &keys.items[i]);
-    key_list_deinit(&keys);
+    if (call->command->scope == SCOPE_CONN || call->command->scope == SCOPE_SUBSCRIBERS)
+        return is_provided;
+    struct nested_keys keys;
+    nested_keys_init(&keys, shard, call);
+    for (unsigned i = 0; i < keys.list.count; i++)
+        is_provided &= nested_can_access_key(shard, outer, &keys.list.items[i]);
+    nested_keys_deinit(&keys);
     return is_provided;
 }
 
@@ -341,11 +370,10 @@ ATTR_NOINLINE static bool nested_run_guarded(struct exec *outer, const struct ne
     struct undo *guard = nested_memory_guard(shard, call->command);
     bool is_saved = true;
     if (guard != NULL && command_may_write(call->command)) {
-        struct key_list keys;
-        key_list_init(&keys);
-        key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
-        is_saved = undo_save_keys(guard, &keys);
-        key_list_deinit(&keys);
+        struct nested_keys keys;
+        nested_keys_init(&keys, shard, call);
+        is_saved = undo_save_keys(guard, &keys.list);
+        nested_keys_deinit(&keys);
     }
     outer->undo = guard;
     if (is_saved)

@@ -1,6 +1,6 @@
 /* undo_log.c: saved values and effect buffer positions.
  *
- *   I1  `keys` holds each key once, with its value before the script's first write to it (none: it did not exist).
+ *   I1  The log holds each key once, with its value before the script's first write to it (none: it did not exist).
  *   I2  The script only appends to the effects, so a rollback truncates them. Earlier effects may be flushed
  *       meanwhile (undo_shift_effects). */
 #include "shards/request/inflight/undo_log.h"
@@ -17,8 +17,11 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
+enum { UNDO_UNINDEXED_KEYS_MAX = 8 }; /* searching so few costs less than making a table */
+
 struct undo_key {
     struct hashtable_node node;
+    struct undo_key *older;
     int db;
     struct entry *copy;
     struct cold_pin pin;     /* if the copy is a stub */
@@ -68,13 +71,41 @@ static struct bytes undo_name(const struct undo_key *key) {
     return bytes_of(key->name, key->name_bytes);
 }
 
+static bool undo_is_for(const struct undo_key *key, const struct key_ref *ref) {
+    return key->db == ref->db && bytes_equal(undo_name(key), ref->name);
+}
+
 static bool undo_has(const struct undo *undo, const struct key_ref *ref, uint64_t hash) {
-    for (struct hashtable_node *n = hashtable_find(&undo->keys, hash); n; n = hashtable_find_next(n)) {
-        const struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
-        if (key->db == ref->db && bytes_equal(undo_name(key), ref->name))
+    for (const struct undo_key *key = undo->last; key != NULL && undo->keys.count == 0; key = key->older)
+        if (key->node.hash == hash && undo_is_for(key, ref))
             return true;
-    }
+    for (struct hashtable_node *n = hashtable_find(&undo->keys, hash); n; n = hashtable_find_next(n))
+        if (undo_is_for(CONTAINER_OF(n, struct undo_key, node), ref))
+            return true;
     return false;
+}
+
+static struct undo_key *undo_alloc_key(struct undo *undo, size_t name_bytes) {
+    enum { ALIGNMENT = alignof(struct undo_key) };
+    size_t bytes = sizeof(struct undo_key) + name_bytes, at = undo->first_keys_bytes;
+    if (bytes > sizeof undo->first_keys - at)
+        return mem_alloc(bytes);
+    undo->first_keys_bytes += (bytes + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
+    return (void *)(undo->first_keys + at);
+}
+
+static void undo_free_key(const struct undo *undo, struct undo_key *key) {
+    if ((uintptr_t)key - (uintptr_t)undo->first_keys >= sizeof undo->first_keys)
+        mem_free(key);
+}
+
+static void undo_add(struct undo *undo, struct undo_key *key) {
+    key->older = undo->last;
+    undo->last = key;
+    if (++undo->key_count <= UNDO_UNINDEXED_KEYS_MAX)
+        return;
+    for (; undo->keys.count < undo->key_count; key = key->older)
+        hashtable_add(&undo->keys, &key->node);
 }
 
 static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_view *kv) {
@@ -95,8 +126,7 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
 }
 
 static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
-    const struct undo_key *last = undo->last;
-    if (last != NULL && last->db == ref->db && bytes_equal(undo_name(last), ref->name))
+    if (undo->last != NULL && undo_is_for(undo->last, ref))
         return true; /* as in most loops */
     struct exec x = {
         .engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent, .db = ref->db};
@@ -106,18 +136,17 @@ static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
         kv.entry = kv.lent ? kv.lent->entry : kv.ks ? keyspace_find(kv.ks, kv.key, kv.hash) : NULL;
     if (undo_has(undo, ref, kv.hash))
         return true; /* I1 */
-    struct undo_key *key = mem_alloc(sizeof *key + ref->name.len);
+    struct undo_key *key = undo_alloc_key(undo, ref->name.len);
     *key = (struct undo_key){.node.hash = kv.hash, .db = ref->db, .name_bytes = ref->name.len};
     if (ref->name.len != 0)
         memcpy(key->name, ref->name.ptr, ref->name.len);
     undo->bytes += sizeof *key + ref->name.len;
     if ((undo->bytes > UNDO_BYTES_MAX && !undo->is_guard) ||
         (kv.entry != NULL && !undo_save_value(undo, key, &kv))) {
-        mem_free(key);
+        undo_free_key(undo, key);
         return false;
     }
-    hashtable_add(&undo->keys, &key->node);
-    undo->last = key;
+    undo_add(undo, key);
     return true;
 }
 
@@ -140,16 +169,14 @@ bool undo_may_hold_messages(struct undo *undo) {
 static void undo_restore_keys(struct undo *undo) {
     struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
     struct key_view kv;
-    for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
-        const struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
+    for (const struct undo_key *key = undo->last; key != NULL; key = key->older) {
         x.db = key->db;
         if (key_open_write(&x, undo_name(key), &kv))
             key_delete(&kv);
         if (x.engines != NULL) /* a stopped shard may have indexed the new value during txn_global_yield */
             effect_signal_modified(&kv);
     }
-    for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
-        struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
+    for (struct undo_key *key = undo->last; key != NULL; key = key->older) {
         struct entry *e = key->large.entry != NULL ? entry_undo_rollback(&key->large) : key->copy;
         if (e == NULL)
             continue;
@@ -246,15 +273,16 @@ void undo_end(struct undo *undo) {
     buf_deinit(&undo->messages);
     undo_write_log_lines(undo);
     buf_deinit(&undo->log_lines);
-    for (struct hashtable_node *n = hashtable_first(&undo->keys), *next; n; n = next) {
-        struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
-        next = hashtable_next(&undo->keys, n);
+    while (undo->last != NULL) {
+        struct undo_key *key = undo->last;
+        undo->last = key->older;
         if (key->large.entry != NULL)
             entry_undo_commit(&key->large, &undo->x->engine->lazyfree);
         entry_free(key->copy);
         cold_unpin(undo->x->engine, key->pin);
-        mem_free(key);
+        undo_free_key(undo, key);
     }
-    hashtable_deinit(&undo->keys);
+    if (undo->keys.count != 0)
+        hashtable_deinit(&undo->keys);
     undo->x->undo = NULL;
 }

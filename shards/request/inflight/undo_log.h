@@ -30,6 +30,7 @@ enum {
     UNDO_BYTES_MAX = 64 << 20,          /* the most for all copies together */
     UNDO_MESSAGE_BYTES_MAX = 8 << 20,   /* the most for the held messages and events */
     UNDO_LOG_LINE_BYTES_MAX = 64 << 10, /* the most for the held lines of the server's log */
+    UNDO_FIRST_KEYS_BYTES = 512,
 };
 
 /* What a failed attempt has lacked. Each value asks for more than the one before. */
@@ -52,10 +53,11 @@ struct undo {
     uint64_t subject;                  /* identifies the scripts in escalations.h */
     struct txn_borrow *borrower;       /* NULL: the attempt has a fixed set of keys */
     const struct undo_caller *callers; /* innermost first */
-    struct hashtable keys;             /* the saved values */
-    const struct undo_key *last;       /* the newest of them, or NULL */
-    size_t bytes;                      /* the memory of the saved keys and copies */
-    size_t cold_bytes;                 /* what the saved cold values take when they are promoted */
+    struct undo_key *last;             /* the list of the saved values, newest first */
+    struct hashtable keys;             /* the same values; empty while they are few */
+    size_t key_count;
+    size_t bytes;      /* the memory of the saved keys and copies */
+    size_t cold_bytes; /* what the saved cold values take when they are promoted */
     enum undo_failure failure;
     bool is_guard;
     bool is_killed; /* the latest script has been killed, so it must not run again */
@@ -80,6 +82,9 @@ struct undo {
     size_t reply_bytes;     /* the length of the output at the start */
     size_t monitor_bytes;   /* the length of the MONITOR lines at the start */
     bool had_dropped_lines; /* monitor.has_dropped at the start */
+    /* The records of the first keys, which most requests then need not allocate. */
+    size_t first_keys_bytes;
+    alignas(max_align_t) char first_keys[UNDO_FIRST_KEYS_BYTES];
 };
 
 /* Starts an undo log before the first write or reply, and sets x->undo and run.undo. Borrows `x` until undo_end.
