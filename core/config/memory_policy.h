@@ -4,7 +4,7 @@
  * can be. What the limit counts may exceed it in three steps:
  *
  *   margin    Eviction, compression and spilling run beside the commands. Beyond the margin, writes wait for them.
- *   overrun   A full server still runs some work that adds memory. Beyond the overrun, it begins none.
+ *   overrun   A full server still runs some work that adds memory. Beyond the overrun, it begins only what drains it.
  *   ceiling   Work that has begun runs to its end. What would pass the ceiling changes nothing.
  *
  * Replies, a running script's Lua values and the old values of a snapshot are not in the sum below. Each has its own
@@ -29,6 +29,9 @@ enum {
     MEMORY_OVERRUN_PARTS = 2, /* beside limits of databases, a ceiling is at most one part of the overrun */
     MEMORY_CEILING_DIVISOR = 4,
     MEMORY_CEILING_BYTES_MIN = 32 << 20,
+    /* The ceiling is at least this far above the lowest total since the server has been full. */
+    MEMORY_DRAIN_DIVISOR = MEMORY_MARGIN_DIVISOR,
+    MEMORY_DRAIN_BYTES_MIN = MEMORY_OVERRUN_BYTES_MIN,
 };
 
 /* Within the limit. */
@@ -80,12 +83,12 @@ static_assert(MEMORY_PPM(FRAGMENTED_URGENT) + MEMORY_PPM(RECEIVE) + MEMORY_PPM(B
               MEMORY_PPM(OVERHEAD));
 
 /* An allowance is at most its fraction plus its minimum, so these two sums cover every size of the limit. */
-static_assert(MEMORY_PPM(SLACK) + MEMORY_PPM(CEILING) + MEMORY_PPM(COLD) + MEMORY_PPM(SUSPENDED) +
-                      MEMORY_PPM(SHARDS) + MEMORY_PPM(OVERHEAD) <=
+static_assert(MEMORY_PPM(SLACK) + MEMORY_PPM(CEILING) + MEMORY_PPM(DRAIN) + MEMORY_PPM(COLD) +
+                      MEMORY_PPM(SUSPENDED) + MEMORY_PPM(SHARDS) + MEMORY_PPM(OVERHEAD) <=
                   MEMORY_PPM(SPARE),
               "the allowances must fit into the recommended container");
-static_assert(MEMORY_CEILING_BYTES_MIN + MEMORY_COLD_BYTES_MIN + MEMORY_SUSPENDED_BYTES_MIN +
-                      MEMORY_PROCESS_BYTES <=
+static_assert(MEMORY_CEILING_BYTES_MIN + MEMORY_DRAIN_BYTES_MIN + MEMORY_COLD_BYTES_MIN +
+                      MEMORY_SUSPENDED_BYTES_MIN + MEMORY_PROCESS_BYTES <=
                   MEMORY_SPARE_BYTES,
               "the allowances must fit into the recommended container");
 

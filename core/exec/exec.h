@@ -184,7 +184,7 @@ struct engine_ops {
      * `allocated_bytes`, which the command has taken already. If the callback is NULL, there is no limit. */
     uint64_t (*room_bytes)(void *ctx, int db, uint64_t allocated_bytes);
     /* True if the command may add `bytes`, for which it has allocated `allocated_bytes` so far. Commands on other
-     * shards then cannot take the same memory. If the callback is NULL, there is no limit. */
+     * shards then cannot take the same memory. For 0 bytes: true up to the overrun. NULL: there is no limit. */
     bool (*claim_bytes)(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes);
     /* Called from time to time during a long command (exec_check_in). Returns false if the command has been killed. If
      * the callback is NULL, commands are never killed. */

@@ -42,7 +42,7 @@ bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes, uint64_t alloca
 
 static bool claim_in(const struct exec *x, int db, uint64_t bytes, uint64_t allocated_bytes) {
     const struct engine_ops *ops = &x->engine->ops;
-    dcheck(x->command == NULL || (x->command->flags & CMD_AMPLIFIES));
+    dcheck(bytes == 0 || x->command == NULL || (x->command->flags & CMD_AMPLIFIES));
     return exec_is_replay(x) || ops->claim_bytes == NULL ||
            ops->claim_bytes(ops->ctx, db, bytes, allocated_bytes);
 }
@@ -77,6 +77,11 @@ bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t s
         return true;
     entry_free(e);
     return false;
+}
+
+bool cmd_memory_may_drain(struct exec *x, bool is_modest) {
+    return LIKELY(is_modest) ||
+           cmd_require(x, claim_in(x, x->db, 0, 0), databases_oom_error(x->engine, x->db));
 }
 
 bool cmd_memory_probe(struct exec *x, uint64_t bytes) {

@@ -5,6 +5,7 @@
  * Such commands have CMD_AMPLIFIES, and their handlers check the size that they are about to allocate.
  *
  *   may_resize, may_store    does a new value fit into maxmemory?
+ *   may_drain                may a command that takes jobs from a queue add more than that work needs?
  *   probe                    can the allocator provide the memory at all?
  *
  * In a transaction or script, the limit is the ceiling (shards/execute/owner/nested_memory.h).
@@ -35,6 +36,14 @@ bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) ATTR_M
 /* Like cmd_memory_may_resize, for the entry `e`, whose size is known only now that it has been built. `sent_bytes` is
  * the part of the value that the client has sent, and is not counted. If the result is false, `e` has been freed. */
 bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t sent_bytes) ATTR_MUST_USE;
+
+/* The longest new name of a key or consumer that cmd_memory_may_drain should be told is modest. */
+enum { CMD_MEMORY_MODEST_NAME_BYTES = 256 };
+
+/* For a command that needs a little memory before a client can free any, such as XREADGROUP or SMOVE. It runs however
+ * full the server is, if what it adds `is_modest`: a series of such calls is then bounded by the data. Else it runs up
+ * to the overrun (memory_policy.h). Returns false after replying with the OOM error. */
+bool cmd_memory_may_drain(struct exec *x, bool is_modest) ATTR_MUST_USE;
 
 /* Call before work whose allocations abort the process if they fail. Allocates their total, `bytes`, as a trial and
  * frees it again. This reserves nothing, so another shard may still take the memory. Returns false after replying with

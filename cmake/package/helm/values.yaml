@@ -33,7 +33,7 @@ server:
   resources:
     requests: {cpu: 500m}
     limits: {cpu: 2, memory: 2Gi}
-  maxmemory: ""  # two thirds of the memory beyond 64Mi
+  maxmemory: ""  # three quarters of the memory
   storage: 8Gi
   # More lines for the configuration file. They are stored in the pods' annotations, so they must not hold passwords.
   config: ""

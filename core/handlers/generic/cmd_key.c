@@ -125,7 +125,8 @@ static void rename_key(struct exec *x, bool is_nx) {
     bool is_same = bytes_equal(x->argv[1], x->argv[2]);
     bool dest_exists = is_same || key_open_write(x, x->argv[2], &to);
     bool is_renamed = !is_same && !(is_nx && dest_exists);
-    if (is_renamed && !key_links_rename(&from, x->argv[2]))
+    bool is_modest = dest_exists || x->argv[2].len <= MAX_OF(from.key.len, CMD_MEMORY_MODEST_NAME_BYTES);
+    if (is_renamed && (!cmd_memory_may_drain(x, is_modest) || !key_links_rename(&from, x->argv[2])))
         return;
     if (is_nx)
         resp_int(x->out, dest_exists ? 0 : 1);

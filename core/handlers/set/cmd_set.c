@@ -11,6 +11,7 @@
 
 #include "core/base/mem.h"
 #include "core/config/sections/encodings.h"
+#include "core/handlers/cmd_memory.h"
 #include "core/handlers/scan_args.h"
 
 struct set_rules cmd_set_rules(struct exec *x) {
@@ -247,6 +248,8 @@ void cmd_smove(struct exec *x) {
         resp_int(x->out, exists);
         return;
     }
+    if (!cmd_memory_may_drain(x, to.entry != NULL || to.key.len <= CMD_MEMORY_MODEST_NAME_BYTES))
+        return;
     bool has_ttl = item.expire_ms != HASH_NO_EXPIRE;
     if (has_ttl || (to.entry != NULL && hash_has_ttls(to.entry))) {
         move_with_ttls(&to, &member, item.expire_ms);

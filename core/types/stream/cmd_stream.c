@@ -7,6 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/handlers/cmd_memory.h"
 
 #include "core/types/stream/errors.def"
 
@@ -215,6 +216,17 @@ struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct st
     }
     c->seen_ms = now_ms;
     return c;
+}
+
+bool cmd_stream_may_consume(struct exec *x, const struct stream *s, const struct stream_group *g,
+                            struct bytes name, bool takes_new) {
+    enum { SPARE_CONSUMERS_MAX = 1000, PENDING_MAX = 10000 };
+    bool may_be_new =
+        name.len <= CMD_MEMORY_MODEST_NAME_BYTES && g->consumers.count < s->length + SPARE_CONSUMERS_MAX;
+    if (LIKELY(may_be_new && g->pel.count < PENDING_MAX))
+        return true;
+    const struct stream_consumer *c = stream_find_consumer(g, name);
+    return cmd_memory_may_drain(x, c == NULL ? may_be_new : !takes_new || c->pel.count < PENDING_MAX);
 }
 
 /* ---- effects ---- */

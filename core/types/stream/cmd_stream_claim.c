@@ -126,6 +126,8 @@ static bool read_claim_options(struct exec *x, int i, struct claim *c, struct st
 
 static void claim_ids(struct claim *c, const struct stream_ids *ids, struct stream_id last) {
     struct exec *x = c->kv->x;
+    if (!cmd_stream_may_consume(x, cmd_stream(c->kv), c->group, x->argv[3], false))
+        return;
     bool is_moved = stream_id_compare(last, c->group->last_id) > 0;
     if (is_moved)
         c->group->last_id = last;
@@ -217,7 +219,7 @@ void cmd_xautoclaim(struct exec *x) {
     if (!read_autoclaim(x, &c, &at, &count))
         return;
     c.group = cmd_stream_group_of(&kv);
-    if (c.group == NULL)
+    if (c.group == NULL || !cmd_stream_may_consume(x, cmd_stream(&kv), c.group, x->argv[3], false))
         return;
     /* The cursor comes first in the reply but is known last, so buffer the entries. */
     struct resp_out *reply = x->out;

@@ -218,11 +218,15 @@ static bool read_stream(struct exec *x, const struct read_args *args, int i, str
     if (!key_check_type(&kv, VALUE_STREAM))
         return false;
     struct stream *s = exists ? cmd_stream(&kv) : NULL;
-    if (args->is_group && (s == NULL || stream_find_group(s, x->argv[args->group_at]) == NULL)) {
+    const struct stream_group *g =
+        args->is_group && exists ? stream_find_group(s, x->argv[args->group_at]) : NULL;
+    if (args->is_group && g == NULL) {
         cmd_stream_reply_no_group(x, key, x->argv[args->group_at], " in XREADGROUP with GROUP option");
         return false;
     }
-    return read_start_id(x, args, args->first_key + args->streams + i, s, from);
+    return read_start_id(x, args, args->first_key + args->streams + i, s, from) &&
+           (g == NULL ||
+            cmd_stream_may_consume(x, s, g, x->argv[args->group_at + 1], from->is_new && !args->is_noack));
 }
 
 /* ---- serving ---- */
@@ -476,7 +480,7 @@ static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
  * returns the entries that were added in the meantime. */
 static void block_on_streams(struct exec *x, const struct read_args *args, const struct read_from *froms) {
     struct bytes *argv = NULL;
-    char (*texts)[STREAM_ID_TEXT_MAX] = NULL;
+    char(*texts)[STREAM_ID_TEXT_MAX] = NULL;
     struct exec_block how = {.first_key = args->first_key,
                              .key_count = args->streams,
                              .timeout_ms = args->timeout_ms,

@@ -28,6 +28,7 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/script_store/script_store.h"
 
 /* MULTI */
@@ -182,8 +183,11 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     run.arg_blobs = &batch->blobs;
     x->engine->work.query_ns = 0;
     unsigned stoppable_end = exec_find_stoppable_end(batch);
+    bool is_admitted_to_add = (batch->flags & CMD_DENYOOM) && !memory_limits_has_dbs(shard);
+    bool was_full = batch->may_add_much && !is_admitted_to_add && !memory_limits_may_add(shard, db);
     struct nested_memory memory;
     nested_memory_begin(&memory, x, batch->may_add_much ? NESTED_MEMORY_CHECKED : NESTED_MEMORY_UNCHECKED);
+    memory.was_full = was_full;
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && has_run; i++) {
         struct multi_batch_item *item = &batch->items[i];

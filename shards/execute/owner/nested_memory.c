@@ -9,7 +9,8 @@
  *       therefore discard all effects on lent keys.
  *
  * A full server runs a script that has the flag allow-oom, or whose first write is a deletion. Such a script is always
- * checked, so a series of them ends at the ceiling too. Scripts that add no data run even above it. */
+ * checked, so a series of them ends at the ceiling too. Scripts that add no data run even above it. An EXEC with a script that
+ * may write is always checked. */
 #include "shards/execute/owner/nested_memory.h"
 
 #include "core/base/min_max.h"
@@ -21,6 +22,7 @@
 
 enum {
     REVIEW_STEP_BYTES = 256 << 10, /* of growth between two comparisons with the room */
+    HANDLED_BYTES_MAX = 64 << 10,  /* that an unchecked script may handle, beyond what it was sent */
     LOG_PER_ADDED_MAX = 16,        /* even the smallest new keys add more, compared with their undo log */
 };
 
@@ -65,6 +67,7 @@ struct undo *nested_memory_guard(struct shard *shard, const struct command *comm
         return NULL; /* the script's own calls come here */
     bool has_effects = nested_memory_covers(command);
     if (!nested_can_undo(command)) {
+        memory->has_lasting_change = true;
         if (has_effects || memory->has_guard)
             nested_release(shard);
     } else if (has_effects && !memory->has_guard && !memory->is_released) { /* I2 */
@@ -115,8 +118,9 @@ ATTR_COLD static void nested_reply_stopped(const struct nested_memory *memory, s
     x->out->errors = x->out->dropped_bytes = 0;
     resp_errorf(x->out, "%s%s. %s.", is_discarded ? "EXECABORT Transaction discarded because of: " : "",
                 memory->cause,
-                memory->is_released ? "Its earlier writes cannot be undone, and stay"
-                                    : "Nothing was changed");
+                memory->is_released          ? "Its earlier writes cannot be undone, and stay"
+                : memory->has_lasting_change ? "No key was changed"
+                                             : "Nothing was changed");
 }
 
 void nested_memory_end(struct nested_memory *memory, struct exec *x) {
@@ -132,6 +136,19 @@ void nested_memory_end(struct nested_memory *memory, struct exec *x) {
             nested_reply_stopped(memory, x);
     }
     ((struct shard *)x->host)->run->nested_memory = NULL;
+}
+
+void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv, bool has_written) {
+    const struct shard *shard = x->host;
+    struct nested_memory *memory = shard->run->nested_memory;
+    for (int i = 0; i < argc; i++)
+        memory->handled_bytes += argv[i].len;
+    if (LIKELY(memory->handled_bytes <= HANDLED_BYTES_MAX) ||
+        memory->handled_bytes - HANDLED_BYTES_MAX <= stats_command_bytes(x->argc, x->argv) ||
+        exec_is_replay(x) || !memory_limits_apply(shard) || (x->is_in_exec && x->undo == NULL))
+        return;
+    memory->mode = NESTED_MEMORY_CHECKED;
+    memory->is_released = has_written && x->undo == NULL;
 }
 
 void nested_memory_exclude(struct shard *shard, int64_t bytes) {
@@ -190,6 +207,8 @@ uint64_t nested_memory_room_bytes(void *ctx, int db, uint64_t allocated_bytes) {
 
 bool nested_memory_claim(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes) {
     struct shard *shard = ctx;
+    if (bytes == 0)
+        return memory_limits_may_grow(memory_limits_of(shard, db));
     enum nested_memory_mode mode = nested_mode_of_command(shard);
     if (mode != NESTED_MEMORY_CHECKED)
         return mode == NESTED_MEMORY_UNCHECKED || memory_limits_claim(shard, db, bytes, allocated_bytes, 0);
@@ -222,6 +241,7 @@ bool nested_memory_before(struct shard *shard, const struct command *command, in
     memory->db = db;
     if (memory->limit != limit) {
         memory->limit = limit;
+        memory_limits_note_fullness(limit);
         int64_t room = nested_total_room_bytes(shard, db);
         growth->bytes_max = MIN_OF(growth->bytes_max, used - growth->start_bytes + room);
     }

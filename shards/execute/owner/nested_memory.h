@@ -13,6 +13,9 @@
  *   - before a command that a rollback cannot undo, such as FLUSHALL;
  *   - if the request adds little, but the old values in its undo log take much, as when it deletes a million keys.
  *
+ * An unchecked script that turns out to handle large values is checked from then on. It counts as released if it has
+ * written by then.
+ *
  * The state lives on the stack of the thread that runs the request. The caller holds the shard's baton. */
 #pragma once
 
@@ -30,10 +33,14 @@ struct nested_memory {
     struct exec *x;     /* of the EXEC, or of a script outside one */
     size_t reply_bytes; /* the length of its output at the start */
     enum nested_memory_mode mode;
-    bool lacks_room;   /* see keys_lack_room */
-    bool has_guard;    /* `guard` is valid */
-    bool is_released;  /* writes have been kept, so there will be no guard */
-    const char *cause; /* why the request has been stopped, as an error line; else NULL */
+    bool lacks_room; /* see keys_lack_room */
+    bool was_full;   /* of an EXEC: its scripts must not add data. As in Redis, that is decided once. */
+    bool has_lasting_change; /* of something other than keys, such as a library's variables */
+    bool has_guard;          /* `guard` is valid */
+    bool is_released;        /* writes have been kept, so there will be no guard */
+    const char *cause;       /* why the request has been stopped, as an error line; else NULL */
+    size_t
+        handled_bytes; /* of a script: its replies, and the arguments of its writes while it is unchecked */
     /* The limit of the last write. The next fields are valid once it is set. */
     struct eviction *limit;
     int db;
@@ -55,6 +62,9 @@ void nested_memory_end(struct nested_memory *memory, struct exec *x);
 
 /* Call after a wait, in which other commands have changed the shard's memory usage by `bytes`. */
 void nested_memory_exclude(struct shard *shard, int64_t bytes);
+
+/* Call before a write of an unchecked script, whose handler has `x`. The arguments are those of the write. */
+void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv, bool has_written);
 
 /* engine_ops.room_bytes and claim_bytes, for any command. */
 uint64_t nested_memory_room_bytes(void *ctx, int db, uint64_t allocated_bytes);

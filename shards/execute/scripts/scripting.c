@@ -222,12 +222,17 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         monitor_feed_script_call(shard, run->db, command, argc, argv);
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
+    struct nested_memory *memory = shard->run->nested_memory;
+    if ((command->flags & CMD_WRITE) && memory->mode == NESTED_MEMORY_UNCHECKED &&
+        memory_limits_is_any_set(shard))
+        nested_memory_note_write(run->x, argc, argv, run->has_written);
     if (UNLIKELY(run->repl != EFFECT_SINK_ALL) && effect_is_wanted(&shard->engine) &&
         (command->flags & CMD_WRITE))
         note_unpropagated_write(shard->server, &call);
     run->x->omitted_sinks = run->repl ^ EFFECT_SINK_ALL;
     bool has_run = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
+    memory->handled_bytes += reply->len;
     if (UNLIKELY(run->repl == EFFECT_SINK_AOF) && has_run && (command->flags & CMD_WRITE))
         server_note_aof_only_write(shard->server);
     if (UNLIKELY(reply->refs != NULL))
@@ -384,11 +389,19 @@ static bool scripting_pass_gate(struct shard *shard, const struct script_run *ru
     return false;
 }
 
+/* True if the script's EXEC began while the script's limit was not full. */
+static bool scripting_is_admitted_with_exec(struct shard *shard, const struct exec *x) {
+    const struct nested_memory *memory = x->is_in_exec ? shard->run->nested_memory : NULL;
+    return memory != NULL && memory->mode == NESTED_MEMORY_CHECKED && !memory->was_full &&
+           memory_limits_of(shard, x->db) == memory_limits_of(shard, memory->x->db);
+}
+
 /* Makes the checks that Redis makes before a script runs, which depend on the script's flags. Returns false after
  * replying with an error. */
 static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
-    shard->scripting->run.is_full = !memory_limits_may_add(shard, run->x->db);
+    shard->scripting->run.is_full =
+        !memory_limits_may_add(shard, run->x->db) && !scripting_is_admitted_with_exec(shard, run->x);
     if (!scripting_pass_gate(shard, run))
         return false;
     if (!(run->flags & SCRIPT_HAS_FLAGS))
@@ -481,8 +494,11 @@ static void scripting_run_in_vm(struct shard *shard, struct script_run *run,
     if (LIKELY(call->vm != NULL))
         script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count,
                       call->args);
+    /* The variables of a library that has its own VM are not compared. */
+    shard->run->nested_memory->has_lasting_change |= run->is_function && run->variables == 0;
     if (LIKELY(call->vm != NULL && !run->has_changed_variables && run->new_settings.len == 0))
         return;
+    shard->run->nested_memory->has_lasting_change = true;
     if (run->is_attempt) {
         /* The retry stops all shards. If the run was cut short, it might still have restored the settings. */
         if (run->stop != SCRIPT_KILLED && !undo_has_failed(run->x->undo))
@@ -627,13 +643,6 @@ bool scripting_is_declared(struct shard *shard, const struct command *command, c
     if (command_has(command, TRAIT_CALLS_FUNCTION))
         return false;
     return has_proof(shard, scripting_find(shard, command, argv));
-}
-
-bool scripting_adds_little(struct shard *shard, const struct command *command, const struct bytes *argv) {
-    if (!command_has(command, TRAIT_SCRIPT_SOURCE | TRAIT_SCRIPT_SHA))
-        return false;
-    const struct script_text *text = scripting_find(shard, command, argv);
-    return text != NULL && text->adds_little;
 }
 
 /* Returns the flags (enum script_flag) of the script or function that the command runs. Returns 0 if it is unknown, or

@@ -98,9 +98,6 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
 /* True if the command is known to use only the keys that its arguments name. */
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv);
 
-/* True if the command runs a known script that adds little (script_keys_prove). */
-bool scripting_adds_little(struct shard *shard, const struct command *command, const struct bytes *argv);
-
 /* The command's flags (enum command_flag). If it runs a script or function with flags, CMD_WRITE, CMD_DENYOOM and
  * CMD_STALE follow those, as in Redis. */
 uint32_t scripting_command_flags(struct shard *shard, const struct command *command,

@@ -256,15 +256,14 @@ static uint32_t estimate_growth(const struct command *command, int argc, const s
  * (nested_memory.h). */
 static bool may_add_much(struct shard *shard, const struct multi_batch *batch) {
     enum { UNCHECKED_GROWTH_BYTES_MAX = 1 << 20 };
+    if (!memory_limits_may_grow(memory_limits_of(shard, batch->db)) ||
+        (batch->uses_conn && memory_limits_has_full_db(shard)))
+        return true; /* cmd_memory_may_drain may refuse one of its commands */
     uint64_t bytes = 0;
     for (const struct multi_batch_item *item = batch->items; item < batch->items + batch->count; item++) {
         bytes += estimate_growth(item->command, item->argc, item->argv);
-        if (bytes > UNCHECKED_GROWTH_BYTES_MAX)
-            return true;
-        if (item->command->group == GROUP_SCRIPTING && (item->command->flags & CMD_MAY_WRITE) &&
-            (!scripting_adds_little(shard, item->command, item->argv) ||
-             (batch->uses_conn && memory_limits_has_dbs(shard)) || /* SELECT may lead to a full one */
-             eviction_is_full(memory_limits_of(shard, batch->db))))
+        if (bytes > UNCHECKED_GROWTH_BYTES_MAX ||
+            (item->command->group == GROUP_SCRIPTING && (item->command->flags & CMD_MAY_WRITE)))
             return true;
     }
     return false;
@@ -305,7 +304,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     if (subject != 0)
         batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
     add_exec_keys(shard, needs, r);
-    batch->may_add_much = (batch->flags & (CMD_AMPLIFIES | CMD_MAY_WRITE)) && !batch->is_pipeline &&
+    batch->may_add_much = (batch->flags & (CMD_WRITE | CMD_MAY_WRITE)) && !batch->is_pipeline &&
                           memory_limits_apply(shard) && !(r->flags & REQUEST_FROM_PRIMARY) &&
                           may_add_much(shard, batch);
     if (needs->split == PLAN_ONE_PHASE &&

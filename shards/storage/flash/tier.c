@@ -12,7 +12,7 @@
  * Other code meets the tier only through key_view.h, read_ahead.h and value_pass.h, through keys.h and lend_key.h, and
  * through its rows in features.def and tier_counters.def. A visitor cannot use the owner's I/O ring, so a cold read
  * wakes a sleeping owner. While the device cannot be written, promotions could pull the whole file into RAM, so they
- * are refused above 1.5 times maxmemory. A transaction or script is judged once, when it begins.
+ * are refused above 1.25 times maxmemory. A transaction or script is judged once, when it begins.
  *
  * All its writes then get OOM if it needs a cold value, or if it stops all shards and has undeclared keys. The tier
  * works best with values of a few kilobytes. */

@@ -55,6 +55,8 @@
 #include "core/config/config_db_limits.h"
 #include "core/config/memory_policy.h"
 #include "core/exec/databases.h"
+#include "core/os/cgroup.h"
+#include "core/os/shard_sizing.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/ranking.h"
@@ -68,7 +70,25 @@ static uint64_t limits_overrun_bytes(const struct shard *shard) {
     return memory_policy_overrun_bytes(config_memory(shard->engine.config)->maxmemory);
 }
 
+static _Atomic uint64_t *limits_lowest_bytes(const struct eviction *eviction) {
+    return &eviction->shard->server->limits->lowest_bytes[eviction->db - EVICTION_SERVER];
+}
+
+void memory_limits_note_fullness(struct eviction *eviction) {
+    bool is_full = eviction_is_full(eviction) && !gate_is_loading(eviction->shard->server);
+    uint64_t total = is_full ? eviction_peek_total_bytes(eviction) : 0;
+    uint64_t lowest = atomic_load_explicit(limits_lowest_bytes(eviction), memory_order_relaxed);
+    if (total < lowest || (lowest == 0 && is_full))
+        atomic_store_explicit(limits_lowest_bytes(eviction), total, memory_order_relaxed);
+}
+
 /* ---- the life of the limits ---- */
+
+static void limits_set(struct eviction *eviction, uint64_t bytes) {
+    if (bytes != eviction->limit_bytes)
+        atomic_store_explicit(limits_lowest_bytes(eviction), 0, memory_order_relaxed);
+    eviction_configure(eviction, bytes);
+}
 
 void memory_limits_init(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
@@ -204,7 +224,7 @@ static void limits_configure_dbs(struct shard *shard) {
             eviction_reserve(eviction, limits_is_reserving(shard) ? bytes : 0);
         DYNARRAY_PUSH(&limits->all, eviction);
         limits->sum_bytes += bytes;
-        eviction_configure(eviction, bytes);
+        limits_set(eviction, bytes);
         limits->pending_dbs |= keyspace_db_bit(db);
     }
     uint64_t before = shard->eviction->limited_bytes;
@@ -213,18 +233,35 @@ static void limits_configure_dbs(struct shard *shard) {
     limits->due_ms = DUE_NOW;
 }
 
+/* The most that a ceiling can be in this container. That matters only in one that is smaller than recommended. */
+static uint64_t limits_find_spare_bytes(const struct shard *shard, uint64_t maxmemory) {
+    struct cgroup_mounts mounts;
+    cgroup_find_memory(&mounts, "");
+    uint64_t container = cgroup_limit_bytes(&mounts);
+    uint64_t spare = container - MIN_OF(maxmemory, container);
+    uint64_t taken = maxmemory / MEMORY_OVERHEAD_DIVISOR + maxmemory / MEMORY_COLD_DIVISOR +
+                     shard_sizing_overhead_bytes(shard->server->shard_count);
+    return MAX_OF(spare - MIN_OF(taken, spare),
+                  memory_policy_overrun_bytes(maxmemory) / MEMORY_OVERRUN_PARTS);
+}
+
 void memory_limits_configure(struct shard *shard) {
     const struct config *config = shard->engine.config;
+    uint64_t maxmemory = config_memory(config)->maxmemory;
+    if (maxmemory == 0)
+        shard->limits->spare_bytes = UINT64_MAX;
+    else if (maxmemory != shard->eviction->limit_bytes) /* this reads files */
+        shard->limits->spare_bytes = limits_find_spare_bytes(shard, maxmemory);
     shard->limits->is_any_set = config_has_memory_limit(config);
     if (shard->limits->db_end != 0 || config_memory(config)->db_maxmemory.count != 0)
         limits_configure_dbs(shard);
-    eviction_configure(shard->eviction, config_memory(config)->maxmemory);
+    limits_set(shard->eviction, maxmemory);
     /* What one database takes up to its ceiling must not cause an overrun for all. */
-    bool can_overrun = memory_limits_has_dbs(shard) && config_memory(config)->maxmemory != 0;
+    bool can_overrun = memory_limits_has_dbs(shard) && maxmemory != 0;
     MEMORY_LIMITS_FOR_EACH (eviction, shard)
-        eviction->ceiling_bytes =
-            MIN_OF(memory_policy_ceiling_bytes(eviction->limit_bytes),
-                   can_overrun ? limits_overrun_bytes(shard) / MEMORY_OVERRUN_PARTS : UINT64_MAX);
+        eviction->ceiling_bytes = MIN_OF(memory_policy_ceiling_bytes(eviction->limit_bytes),
+                                         can_overrun ? limits_overrun_bytes(shard) / MEMORY_OVERRUN_PARTS
+                                                     : shard->limits->spare_bytes);
     if (!shard->limits->is_configured) /* at the start, all shards have the same configuration and no data */
         memory_limits_reserve(shard);
     shard->limits->is_configured = true;
@@ -329,6 +366,7 @@ void memory_limits_tick(struct shard *shard) {
     limits->due_ms = DUE_NEVER;
     MEMORY_LIMITS_FOR_EACH (eviction, shard) {
         eviction_tick(eviction);
+        memory_limits_note_fullness(eviction);
         if (eviction_is_of_server(eviction))
             continue;
         if (eviction_fits(eviction, 0) && !gate_is_loading(shard->server))
@@ -381,19 +419,19 @@ bool memory_limits_may_add(struct shard *shard, int db) {
     return (eviction_is_of_server(eviction) || limits_make_room(shard)) && eviction_free_memory(eviction);
 }
 
-/* True if a full limit still admits a command with CMD_GROWS. */
-static bool limits_may_grow(const struct eviction *eviction) {
+bool memory_limits_may_grow(struct eviction *eviction) {
     uint64_t overrun =
         MIN_OF(memory_policy_overrun_bytes(eviction->limit_bytes), eviction->ceiling_bytes / 2);
     uint64_t total = eviction_peek_total_bytes(eviction);
-    return total <= overrun || total - overrun <= eviction->limit_bytes;
+    return total <= overrun || total - overrun <= eviction->limit_bytes || !eviction_is_full(eviction) ||
+           eviction_is_ignored(eviction->shard);
 }
 
 const struct reply_err *memory_limits_refusal(struct shard *shard, int db, uint32_t flags) {
     if (!(flags & (CMD_DENYOOM | CMD_GROWS)) || memory_limits_may_add(shard, db))
         return NULL;
     struct eviction *eviction = memory_limits_of(shard, db);
-    if (!(flags & CMD_DENYOOM) && limits_may_grow(eviction))
+    if (!(flags & CMD_DENYOOM) && memory_limits_may_grow(eviction))
         return NULL;
     return eviction_is_full(eviction) ? databases_oom_error(&shard->engine, db) : REPLY_ERR_OOM;
 }
@@ -406,9 +444,22 @@ bool memory_limits_admit(struct shard *shard, int db, uint32_t flags, struct buf
     return refusal == NULL;
 }
 
+/* Returns how far the ceiling of a full limit is above it. Scripts must be able to drain a server whose limit has been
+ * lowered, so the ceiling is always somewhat above the lowest total since the limit has been full. */
+static uint64_t limits_full_ceiling_bytes(const struct eviction *eviction) {
+    uint64_t lowest = atomic_load_explicit(limits_lowest_bytes(eviction), memory_order_relaxed);
+    if (LIKELY(lowest <= eviction->limit_bytes))
+        return eviction->ceiling_bytes;
+    uint64_t room = MAX_OF(eviction->limit_bytes / MEMORY_DRAIN_DIVISOR, (uint64_t)MEMORY_DRAIN_BYTES_MIN);
+    return MAX_OF(eviction->ceiling_bytes,
+                  lowest - eviction->limit_bytes + MIN_OF(room, eviction->ceiling_bytes / 2));
+}
+
 uint64_t memory_limits_raise_to_ceiling(const struct eviction *eviction) {
-    uint64_t own = eviction_is_possible(eviction) ? eviction->limit_bytes / MEMORY_CEILING_DIVISOR : 0;
-    return eviction->ceiling_bytes - MIN_OF(own, eviction->ceiling_bytes);
+    if (!eviction_is_possible(eviction))
+        return limits_full_ceiling_bytes(eviction);
+    return eviction->ceiling_bytes -
+           MIN_OF(eviction->limit_bytes / MEMORY_CEILING_DIVISOR, eviction->ceiling_bytes);
 }
 
 /* A database counts a value only once it is stored, so its total has no `allocated_bytes` to excuse. */

@@ -26,6 +26,7 @@ struct memory_limits {
     struct DYNARRAY(struct eviction *) all; /* shard->eviction, and then those of the limited databases */
     uint64_t pending_dbs; /* keyspace_db_bit of the limited databases that memory_limits_run must look at */
     uint64_t sum_bytes;   /* of the limits of the databases */
+    uint64_t spare_bytes; /* what the container has for a ceiling, as of the last change of maxmemory */
     int64_t due_ms;       /* when the limited databases need a tick */
 };
 
@@ -35,6 +36,8 @@ struct memory_limits_shared {
     _Atomic uint64_t
         ceiling_bytes; /* for memory_limits_resident_bytes, as of any shard's last tick; 0: none */
     _Atomic uint64_t backlog_bytes; /* as of the last memory_limits_count_backlog */
+    /* For maxmemory, and then each database: see memory_limits_note_fullness; 0: not full. Only a hint. */
+    _Atomic uint64_t lowest_bytes[1 + CONFIG_DB_LIMIT_END];
 };
 
 /* Loops over the shard's limits. The first is always maxmemory, even if that is 0. */
@@ -104,6 +107,12 @@ static inline struct eviction *memory_limits_of(const struct shard *shard, int d
 
 /* Like eviction_free_memory for the database's limit, but also false in an overrun. */
 bool memory_limits_may_add(struct shard *shard, int db);
+
+/* Keeps the lowest total since the limit was reached or changed. Call it before a request has grown. */
+void memory_limits_note_fullness(struct eviction *eviction);
+
+/* False if the limit is full, and beyond its overrun (memory_policy.h). Evicts nothing. */
+bool memory_limits_may_grow(struct eviction *eviction);
 
 /* Applies the limits to a command with these flags (enum command_flag), and evicts if it needs memory. Returns the OOM
  * error, or NULL if the command may run. */

@@ -480,20 +480,26 @@ LONG = "n" * 50000
 
 
 @pytest.mark.parametrize("limit_of", ["{}", "0 {} noeviction"])
-def test_a_full_server_runs_commands_that_need_a_little_memory_up_to_the_overrun(new_server, limit_of):
-    """Redis 8.12 runs them at any size."""
+def test_beyond_the_overrun_a_server_runs_only_what_drains_it(new_server, limit_of):
+    """Redis 8.12 runs all these commands at any size."""
     client = new_server(shards=2).client()
     directive = "maxmemory" if limit_of == "{}" else "db-maxmemory"
-    run(client, [("SETRANGE", "pad", 2 * MB, "x"), "XADD s 1-1 f v", "XGROUP CREATE s g 0", "SADD a 1", "JSON.SET j $ [0,0]", "TS.CREATE t", "TS.CREATE d",
-                 "VADD v VALUES 1 1 e", ("CONFIG", "SET", directive, limit_of.format(MB))])
-    commands = ["XREADGROUP GROUP g c STREAMS s >", "XCLAIM s g d 0 1-1", "XAUTOCLAIM s g e 0 0", "XNACK s g FAIL IDS 1 1-1", "XCFGSET s IDMP-MAXSIZE 5",
-                "SMOVE a b 1", "RENAME b longer", "RENAMENX longer longest", "JSON.NUMINCRBY j $[*] 0.123", "TS.DEL t 0 1",
-                "TS.CREATERULE t d AGGREGATION sum 1", 'VSETATTR v e {"a":1}']
-    run(client, commands)
-    replies = [client("XAUTOCLAIM", "s", "g", f"{i}{LONG}", 0, 0) for i in range(100)]
-    assert replies[-1].code == "OOM" and f"'{directive}'" in replies[-1]
-    run(client, [("CONFIG", "SET", directive, limit_of.format(1))])
-    assert {client.do(command).code for command in commands} == {"OOM"}
+    run(client, [("SETRANGE", "pad", 2 * MB, "x"), "XGROUP CREATE s g 0 MKSTREAM", "SADD a 1 2", "JSON.SET j $ [0,0]", "TS.CREATE t", "TS.CREATE d",
+                 ("EVAL", "for i = 1, 10003 do redis.call('XADD', 's', i, 'f', 1) end", 0), "VADD v VALUES 1 1 e",
+                 ("CONFIG", "SET", directive, limit_of.format(MB))])
+    growing = ["XCFGSET s IDMP-MAXSIZE 5", "JSON.NUMINCRBY j $[*] 0.123", "TS.CREATERULE t d AGGREGATION sum 1", 'VSETATTR v e {"a":1}',
+               "XREADGROUP GROUP g lazy COUNT 10000 STREAMS s >"]
+    run(client, growing)
+    replies = [client("XAUTOCLAIM", "s", "g", f"{i}{LONG}", 0, 0, "COUNT", 1) for i in range(100)]
+    assert replies[0][0] and replies[-1].code == "OOM" and f"'{directive}'" in replies[-1]
+    run(client, [("CONFIG", "SET", directive, limit_of.format(1)), "XAUTOCLAIM s g lazy 0 0 COUNT 1"])
+    growing += [f"RENAME a {LONG}", f"SMOVE a {LONG} 1", f"XCLAIM s g {LONG} 0 1"]
+    assert {client.do(command).code for command in growing} == {"OOM"}
+    assert client.pipeline("MULTI", "DEL j", growing[-1], "EXEC")[-1].code == "EXECABORT" and client("EXISTS", "j") == 1
+    assert len(client.do("XREADGROUP GROUP g new COUNT 2 BLOCK 0 STREAMS s >")[0][1]) == 2
+    run(client, ["XREADGROUP GROUP g lazy COUNT 1 STREAMS s 0", "XCLAIM s g d 0 1", "XAUTOCLAIM s g e 0 0", "XNACK s g FAIL IDS 1 1",
+                 "SMOVE a b 1", "RENAME b longer", "RENAMENX longer longest", "TS.DEL t 0 1", "XTRIM s MAXLEN 0"])
+    assert send(client, [f"XREADGROUP GROUP g c{i} STREAMS s >" for i in range(1000)])[-1].code == "OOM"
 
 
 def test_a_server_far_over_its_limit_accepts_a_ttl_for_a_key(new_server):

@@ -132,19 +132,25 @@ def test_an_admitted_transaction_or_script_runs_to_its_end(new_server, shards):
         leave_free(client, MB // 4)
         assert client.pipeline(*request)[-1] == reply
     assert client("DBSIZE") == 5004
+    for first in "SETRANGE big 900000 x", *script("return redis.call('SETRANGE', 'big', 900000, 'x')"):
+        client.pipeline("DEL big", "CONFIG SET maxmemory 0")
+        leave_free(client, MB // 4)
+        assert client.pipeline(*multi(first, *script("return redis.call('SET', 'pointer', 'big')")))[-1] == [900001, "OK"]
 
 
 JOB = "redis.call('ZADD', KEYS[2], 0, redis.call('LPOP', KEYS[1])) redis.call('HSET', KEYS[3], 'f', 2) "
-CHANGES = ["LPOP {a}jobs", "DEL set", "HSET {a}doc f 2", "PUBLISH c lost"]
+CHANGES = ["LPOP {a}jobs", "MOVE set 2", "HSET {a}doc f 2", "PUBLISH c lost"]
 COPIES_OF_STRING = [("COPY", "{a}string", f"{{a}}{i}") for i in range(9)]
 # Each changes some keys, and then adds more than 6 MB.
 TOO_LARGE = {
     "EXEC on one shard": multi("LPOP {a}jobs", *COPIES_OF_STRING, "DEL {a}string"),
     "EXEC with lent keys": multi(*CHANGES, *[("SETRANGE", i, MB, "x") for i in range(9)], "SELECT 1"),
-    "EXEC on all shards": multi("DBSIZE", *CHANGES, "SELECT 1", "SETBIT b 900000000 1", "FLUSHALL"),
+    "EXEC on all shards": multi("DBSIZE", "DEL set", *CHANGES, "SELECT 1", "SETBIT b 900000000 1", "FLUSHALL"),
     "a script in EXEC": multi(*CHANGES, ("EVAL", "for i = 1, 1e9 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, "l", bytes(3000))),
     "declared keys": [("EVAL", JOB + "while true do redis.pcall('APPEND', KEYS[4], ARGV[1]) end", 4, "{a}jobs", "{a}z", "{a}doc", "{a}s", bytes(30000))],
     "computed keys": [("EVAL", JOB + "redis.call('PUBLISH', 'c', 1) for i = 1, 1e9 do redis.call('SET', i, ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(300))],
+    "a script without loops": [("EVAL", "local s = redis.call('GET', KEYS[4]) " + JOB + "redis.call('APPEND', KEYS[4], s) " * 9, 4, "{a}jobs", "z", "{a}doc", "{a}string")],
+    "many short scripts": multi(*CHANGES, *[("EVAL", "redis.call('SET', KEYS[2], redis.call('GET', KEYS[1]))", 2, "{a}string", i) for i in range(9)]),
     "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e7))", 3, "{a}jobs", "z", "{a}doc")],
 }
 
@@ -178,6 +184,9 @@ def test_writes_that_cannot_be_undone_are_reported(new_server):
     client = new_server(shards=2, args={"maxmemory": "8mb"}).client()
     assert "cannot be undone" in client.pipeline(*multi("FLUSHALL", "SET a 1", "SETBIT b 900000000 1", "DEL a"))[-1]
     assert client.do("KEYS *") == [b"a"]
+    client(*library("l", "local n = 0 redis.register_function('f', function() n = n + 1 redis.call('DEL', 'a') redis.call('SETBIT', 'b', 9e8, 1) end)"))
+    for request in ["FCALL f 0"], multi("CONFIG SET hz 11", "DEL a", "SETBIT b 900000000 1"):
+        assert "No key was changed" in client.pipeline(*request)[-1] and client.do("KEYS *") == [b"a"]
 
 
 def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
@@ -197,6 +206,16 @@ def test_scripts_cannot_fill_a_full_server_one_after_another(new_server, shards)
     assert replies[-1].code == "OOM" and 8 * MB < used(client) < 11 * MB
     assert client("LLEN", "jobs") == 400 - replies.count(None)
     assert client("EVAL", "if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('DEL', KEYS[1]) end", 1, "pad") == 1
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_scripts_can_drain_a_server_whose_limit_has_been_lowered(new_server, shards):
+    """Redis 8.12 runs them all."""
+    client = new_server(shards=shards).client()
+    client.pipeline(("RPUSH", "jobs", *range(100)), ("SETRANGE", "pad", 5 * MB, "x"), ("CONFIG", "SET", "maxmemory", "1mb", "db-maxmemory", "9 1mb noeviction"))
+    take = "return redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]) .. ARGV[1])"
+    replies = [client("EVAL", take, 2, "jobs", i, bytes(30000)) for i in range(100)]
+    assert replies[:9] == ["OK"] * 9 and replies[-1].code == "OOM"
 
 
 @pytest.mark.axes("rebuild")

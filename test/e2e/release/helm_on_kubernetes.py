@@ -133,7 +133,7 @@ class TestStandalone:
 
     def test_the_resources_decide_the_shards_and_maxmemory(self, release):
         resources = {"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"cpu": "500m", "memory": "1536Mi"}}
-        assert self.state(release) == (resources, [str((1472 << 20) // 3 * 2), "yes", "1"], b"1")
+        assert self.state(release) == (resources, [str(1152 << 20), "yes", "1"], b"1")
         assert release.shell("kubectl exec cache-basalt-server-0 -- sh /run/chart/cli.sh GET a") == "1\n"
 
     def test_the_seccomp_profile_of_the_runtime_decides_the_backend(self, node, release):

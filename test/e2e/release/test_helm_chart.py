@@ -96,10 +96,10 @@ def test_the_objects_fit_together(release):
 
 @needs_helm
 @pytest.mark.parametrize("resources, shards, maxmemory", [
-    ({}, 2, (1984 << 20) // 3 * 2),
-    ({"limits": {"cpu": "500m", "memory": "1.5Gi"}}, 1, (1472 << 20) // 3 * 2),
-    ({"requests": {"cpu": 1, "memory": "1Gi"}, "limits": {"cpu": 2.5, "memory": "4G"}}, 3, (4 * 10**9 - 2**26) // 3 * 2),
-    ({"requests": {"cpu": "4000m", "memory": "1Ti"}, "limits": None}, 4, (2**40 - 2**26) // 3 * 2),
+    ({}, 2, 1536 << 20),
+    ({"limits": {"cpu": "500m", "memory": "1.5Gi"}}, 1, 1152 << 20),
+    ({"requests": {"cpu": 1, "memory": "1Gi"}, "limits": {"cpu": 2.5, "memory": "4G"}}, 3, 3 * 10**9),
+    ({"requests": {"cpu": "4000m", "memory": "1Ti"}, "limits": None}, 4, 768 << 30),
     (None, None, None),
 ])
 def test_the_resources_decide_the_shards_and_maxmemory(resources, shards, maxmemory):

@@ -222,7 +222,7 @@ def test_a_full_server_delivers_messages_once_its_limit_is_raised(new_server):
     client = new_server().client()
     run(client, ("XADD", "s", "*", "f", bytes(5 << 20)), "XGROUP CREATE s g 0")
     configure(client, "maxmemory", 1)
-    cure(client, "XREADGROUP GROUP g worker COUNT 500 STREAMS s >", "OOM command", "CONFIG SET maxmemory 64mb")
+    cure(client, f"XREADGROUP GROUP g {'worker' * 50} COUNT 500 STREAMS s >", "OOM command", "CONFIG SET maxmemory 64mb")
 
 
 @pytest.mark.own_shards("needs a flash file that is too small for 64 shards")

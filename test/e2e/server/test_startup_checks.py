@@ -155,6 +155,16 @@ def test_maxmemory_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path
     assert warnings() == ["not set", "not below that", "not set"]
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_the_ceiling_is_lower_in_a_container_that_is_smaller_than_recommended(new_server, tmp_path):
+    set_cgroup_limit(tmp_path, 40)
+    client = in_cgroup(new_server, tmp_path, shards=1, args={"maxmemory": "12mb"}).start().client()
+    request = ("MULTI", "SETRANGE a 25000000 x", "DEL a", "EXEC")
+    assert "too far above" in client.pipeline(*request)[-1]
+    set_cgroup_limit(tmp_path, 84)
+    assert client.pipeline("CONFIG SET maxmemory 13mb", *request)[-1] == [25000001, 1]
+
+
 # ---- limited address space
 
 

@@ -39,7 +39,7 @@ shards {{ . }}
 maxmemory {{ $.Values.server.maxmemory }}
 {{- else }}
 {{- with include "basalt.resource" (list $.Values.server "memory") }}
-maxmemory {{ mul (div (sub . (min (div . 2) 67108864)) 3) 2 }}
+maxmemory {{ div (mul . 3) 4 }}
 {{- end }}
 {{- end }}
 save ""
