@@ -376,7 +376,7 @@ ATTR_NOINLINE static bool nested_run_guarded(struct exec *outer, const struct ne
         nested_keys_deinit(&keys);
     }
     outer->undo = guard;
-    if (is_saved)
+    if (is_saved && memory->cause == NULL)
         nested_run_prepared(outer, call, reply);
     outer->undo = NULL;
     if (memory->has_guard && UNLIKELY(undo_has_failed(&memory->guard)) && memory->cause == NULL)

@@ -9,7 +9,7 @@
  *       therefore discard all effects on lent keys.
  *
  * A full server runs a script that has the flag allow-oom, or whose first write is a deletion. Such a script is always
- * checked, so a series of them ends at the ceiling too. Scripts that add no data run even above it. An EXEC with a script that
+ * checked, so a series of them ends at the ceiling too. Scripts that free as much as they add run even above it. An EXEC with a script that
  * may write is always checked. */
 #include "shards/execute/owner/nested_memory.h"
 
@@ -34,8 +34,20 @@ static void nested_end_guard(struct nested_memory *memory) {
     memory->has_guard = false;
 }
 
+/* Call before the writes so far are kept. Returns false after stopping the request. */
+static bool nested_may_keep(struct shard *shard) {
+    const struct undo *undo = shard->run->undo;
+    if (LIKELY(!shard->run->nested_memory->must_not_grow) || undo == NULL || undo_has_failed(undo) ||
+        !undo_have_keys_grown(undo))
+        return true;
+    nested_memory_stop(shard, NULL);
+    return false;
+}
+
 static void nested_release(struct shard *shard) {
     struct nested_memory *memory = shard->run->nested_memory;
+    if (!nested_may_keep(shard))
+        return;
     if (undo_is_attempt(shard->run->undo)) {
         undo_fail(shard->run->undo, UNDO_NEEDS_ROOM);
         return;
@@ -131,6 +143,7 @@ void nested_memory_end(struct nested_memory *memory, struct exec *x) {
         return;
     }
     if (UNLIKELY(memory->mode == NESTED_MEMORY_CHECKED)) {
+        (void)nested_may_keep(x->host);
         nested_end_guard(memory);
         if (memory->cause != NULL)
             nested_reply_stopped(memory, x);
@@ -249,8 +262,10 @@ bool nested_memory_before(struct shard *shard, const struct command *command, in
     if (LIKELY(nested_own_room_bytes(shard, used) > 0) || !nested_adds(command) || !eviction_is_full(limit) ||
         nested_total_room_bytes(shard, db) != 0)
         return true;
-    nested_memory_stop(shard, NULL);
-    return false;
+    memory->must_not_grow = true;
+    if (memory->is_released)
+        nested_memory_stop(shard, NULL);
+    return !memory->is_released;
 }
 
 /* Frees some of the deleted values. Returns false if there were none. */

@@ -36,6 +36,7 @@ struct nested_memory {
     bool lacks_room; /* see keys_lack_room */
     bool was_full;   /* of an EXEC: its scripts must not add data. As in Redis, that is decided once. */
     bool has_lasting_change; /* of something other than keys, such as a library's variables */
+    bool must_not_grow;      /* it has written at the ceiling, so it is kept only if it frees as much */
     bool has_guard;          /* `guard` is valid */
     bool is_released;        /* writes have been kept, so there will be no guard */
     const char *cause;       /* why the request has been stopped, as an error line; else NULL */

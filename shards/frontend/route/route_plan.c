@@ -261,6 +261,8 @@ static bool may_add_much(struct shard *shard, const struct multi_batch *batch) {
         return true; /* cmd_memory_may_drain may refuse one of its commands */
     uint64_t bytes = 0;
     for (const struct multi_batch_item *item = batch->items; item < batch->items + batch->count; item++) {
+        if (item->command->id == COMMAND_MOVE && !memory_limits_has_dbs(shard))
+            continue; /* the value stays under the same limit */
         bytes += estimate_growth(item->command, item->argc, item->argv);
         if (bytes > UNCHECKED_GROWTH_BYTES_MAX ||
             (item->command->group == GROUP_SCRIPTING && (item->command->flags & CMD_MAY_WRITE)))

@@ -110,6 +110,7 @@ static void undo_add(struct undo *undo, struct undo_key *key) {
 
 static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_view *kv) {
     size_t bytes = entry_bytes(kv->entry);
+    undo->old_bytes += bytes;
     if (bytes >= UNDO_BUFFER_BYTES_MIN) {
         key_edit(kv); /* a snapshot that needs the value must freeze it first */
         if (entry_undo_begin(&key->large, kv->entry))
@@ -157,6 +158,18 @@ bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     if (UNLIKELY(undo->x->engines != NULL))
         mem_use_heap(undo->x->engine->heap); /* opening a key has selected its owner's heap */
     return !undo_has_failed(undo);
+}
+
+bool undo_have_keys_grown(const struct undo *undo) {
+    struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
+    size_t bytes = 0;
+    for (const struct undo_key *key = undo->last; key != NULL; key = key->older) {
+        x.db = key->db;
+        bytes += key_ram_bytes(&x, undo_name(key));
+    }
+    if (x.engines != NULL)
+        mem_use_heap(x.engine->heap); /* opening a key has selected its owner's heap */
+    return bytes > undo->old_bytes;
 }
 
 bool undo_may_hold_messages(struct undo *undo) {

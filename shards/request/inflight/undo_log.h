@@ -56,6 +56,7 @@ struct undo {
     struct undo_key *last;             /* the list of the saved values, newest first */
     struct hashtable keys;             /* the same values; empty while they are few */
     size_t key_count;
+    size_t old_bytes;  /* what the saved keys took */
     size_t bytes;      /* the memory of the saved keys and copies */
     size_t cold_bytes; /* what the saved cold values take when they are promoted */
     enum undo_failure failure;
@@ -111,6 +112,9 @@ static inline void undo_fail(struct undo *undo, enum undo_failure failure) {
 /* Saves the values of keys that are about to be written. Returns false, and makes the attempt fail, if the copies
  * exceed UNDO_BYTES_MAX. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
+
+/* True if the saved keys together take more memory than they did. Takes time in proportion to their number. */
+bool undo_have_keys_grown(const struct undo *undo);
 
 /* Call before each command. Returns false, and makes the attempt fail, if the held messages exceed
  * UNDO_MESSAGE_BYTES_MAX. With all shards stopped they are delivered at once, under their subscribers' output

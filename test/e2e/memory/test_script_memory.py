@@ -199,12 +199,18 @@ def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
 @pytest.mark.parametrize("shards", [1, 4])
 def test_scripts_cannot_fill_a_full_server_one_after_another(new_server, shards):
     client = new_server(shards=shards, args={"maxmemory": "8mb", "db-maxmemory": "9 1mb noeviction"}).client()
-    client("RPUSH", "jobs", *range(400))
+    client("RPUSH", "jobs", *[bytes(100)] * 400)
     take = "redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]) .. ARGV[1])"
     client("SETRANGE", "pad", 5 * MB, "x")
     replies = [client("EVAL", take, 2, "jobs", i, bytes(30000)) for i in range(200)]
     assert replies[-1].code == "OOM" and 8 * MB < used(client) < 11 * MB
     assert client("LLEN", "jobs") == 400 - replies.count(None)
+    client("WATCH", bytes(MB))  # this takes the server well beyond the ceiling
+    wait_until(lambda: used(client) > 10.5 * MB)
+    shrink = "redis.call('LPOP', KEYS[1], ARGV[1]) return redis.call('SET', KEYS[2], 1)"
+    assert client("EVAL", shrink, 2, "jobs", "count", 0).code == "OOM" and client("EVAL", shrink, 2, "jobs", "count", 100) == "OK"
+    add = "redis.call('DEL', 'none') redis.call('SET', 'new', 1) "
+    assert {client("EVAL", add + more, 0).code for more in ("", "redis.call('FLUSHALL')")} == {"OOM"} and client("EXISTS", "new", "pad") == 1
     assert client("EVAL", "if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('DEL', KEYS[1]) end", 1, "pad") == 1
 
 
