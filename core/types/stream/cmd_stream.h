@@ -118,8 +118,8 @@ void cmd_stream_reply_subcommand(struct exec *x);
 struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct stream_group *g,
                                                   struct bytes name);
 
-/* Calls cmd_memory_may_drain for the named consumer of the group `g` of `s`. A new one is modest unless its name is long
- * or the group has far more consumers than messages. One that `takes_new` messages is not if it has stopped
+/* Calls cmd_memory_may_drain for the named consumer of the group `g` of `s`. A new one is modest unless its name is
+ * long or the group has far more consumers than messages. One that `takes_new` messages is not if it has stopped
  * acknowledging them. */
 bool cmd_stream_may_consume(struct exec *x, const struct stream *s, const struct stream_group *g,
                             struct bytes name, bool takes_new) ATTR_MUST_USE;

@@ -13,8 +13,6 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/command/command_id.h"
-#include "core/exec/cold.h"
 #include "core/exec/lent.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/multi/himport.h"
@@ -167,18 +165,11 @@ struct nested_keys {
 
 static void nested_keys_init(struct nested_keys *keys, const struct shard *shard,
                              const struct nested_call *call) {
-    const struct command *command = call->command;
-    const struct command_keyspec *spec = command->keys;
-    if (command->scope != SCOPE_KEY || command->keyspec_count != 1 || spec->find != KEYFIND_RANGE ||
-        spec->first != spec->last || spec->first >= call->argc || command->id == COMMAND_MOVE) {
-        key_list_init(&keys->list);
-        key_list_add_command(&keys->list, shard->server, command, call->argc, call->argv, *call->db);
-        return;
-    }
-    struct bytes name = call->argv[spec->first];
-    keys->only = (struct key_ref){name, *call->db, shard_of_key(shard->server, name),
-                                  cold_needs_values(command, call->argc, call->argv)};
     keys->list = (struct key_list){.items = &keys->only, .count = 1};
+    if (key_list_find_only(&keys->only, shard->server, call->command, call->argc, call->argv, *call->db))
+        return;
+    key_list_init(&keys->list);
+    key_list_add_command(&keys->list, shard->server, call->command, call->argc, call->argv, *call->db);
 }
 
 static void nested_keys_deinit(struct nested_keys *keys) {

@@ -9,8 +9,8 @@
  *       therefore discard all effects on lent keys.
  *
  * A full server runs a script that has the flag allow-oom, or whose first write is a deletion. Such a script is always
- * checked, so a series of them ends at the ceiling too. Scripts that free as much as they add run even above it. An EXEC with a script that
- * may write is always checked. */
+ * checked, so a series of them ends at the ceiling too. Scripts that free as much as they add run even above it. An
+ * EXEC with a script that may write is always checked. */
 #include "shards/execute/owner/nested_memory.h"
 
 #include "core/base/min_max.h"

@@ -60,6 +60,17 @@ void key_list_add_command(struct key_list *list, const struct server *server, co
     command_keys_deinit(&keys);
 }
 
+bool key_list_find_only(struct key_ref *key_out, const struct server *server, const struct command *command,
+                        int argc, const struct bytes *argv, int db) {
+    const struct command_keyspec *spec = command->keys;
+    if (command->scope != SCOPE_KEY || command->id == COMMAND_MOVE || command->keyspec_count != 1 ||
+        spec->find != KEYFIND_RANGE || spec->first != spec->last || spec->first >= argc)
+        return false;
+    struct bytes name = argv[spec->first];
+    *key_out = (struct key_ref){name, db, shard_of_key(server, name), cold_needs_values(command, argc, argv)};
+    return true;
+}
+
 bool key_list_has_one_owner(const struct key_list *list, unsigned *owner_out) {
     *owner_out = list->count ? list->items[0].owner : 0;
     for (unsigned i = 1; i < list->count; i++)

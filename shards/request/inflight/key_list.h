@@ -36,5 +36,9 @@ void key_list_add(struct key_list *list, const struct server *server, struct byt
 void key_list_add_command(struct key_list *list, const struct server *server, const struct command *command,
                           int argc, const struct bytes *argv, int db);
 
+/* A shortcut for a command that always has one key: gives what key_list_add_command would add. Else returns false. */
+bool key_list_find_only(struct key_ref *key_out, const struct server *server, const struct command *command,
+                        int argc, const struct bytes *argv, int db);
+
 /* True if all keys have one owner, which is then in *owner_out; also with no key at all (owner 0). */
 bool key_list_has_one_owner(const struct key_list *list, unsigned *owner_out);

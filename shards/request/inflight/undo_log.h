@@ -54,7 +54,7 @@ struct undo {
     struct txn_borrow *borrower;       /* NULL: the attempt has a fixed set of keys */
     const struct undo_caller *callers; /* innermost first */
     struct undo_key *last;             /* the list of the saved values, newest first */
-    struct hashtable keys;             /* the same values; empty while they are few */
+    struct hashtable keys;             /* an index of that list; empty while it is short */
     size_t key_count;
     size_t old_bytes;  /* what the saved keys took */
     size_t bytes;      /* the memory of the saved keys and copies */
