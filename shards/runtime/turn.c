@@ -38,7 +38,8 @@ enum {
     ESTIMATE_WEIGHT = 4,       /* a measurement moves an estimate by this fraction of the difference */
     CHEAP_PART_KEYS = 4,       /* an MGET of this many keys takes about TURN_REQUEST_WORK */
     ALLOWANCES_PER_SLICE = 32, /* I6 */
-    SLOW_PIPELINE_SLICES = 3,
+    SLOW_COMMAND_SLICES = 7,
+    SLOW_PIPELINE_SLICES = 3 * SLOW_COMMAND_SLICES,
     OVERLONG_PIPELINE_SLICES = 1000, /* I7 */
     OVERRUN_SLICES = 4,              /* see has_overrun */
     DOUBTFUL_US = 50, /* a longer duration is checked against the CPU clock, which takes a system call */
@@ -106,7 +107,7 @@ uint64_t turn_own_ticks(const struct shard *shard, uint64_t ticks) {
 }
 
 static inline int64_t excess_of(const struct shard *shard, int64_t work) {
-    return CLAMP(work - allowance_work(shard), 0, slice_work(shard));
+    return CLAMP(work - allowance_work(shard), 0, SLOW_COMMAND_SLICES * slice_work(shard));
 }
 
 int64_t turn_excess_work(const struct shard *shard, uint64_t ticks) {
@@ -196,7 +197,7 @@ static inline void note_excess(const struct shard *shard, const struct conn *con
     struct conn_pipeline *pipeline = conn->host->window.pipeline;
     if (LIKELY(work <= allowance_work(shard)) || pipeline == NULL)
         return;
-    pipeline->excess_work += excess_of(shard, work);
+    pipeline->excess_work += excess_of(shard, work >= slice_work(shard) ? INT64_MAX : work);
     if (turn_is_slow(shard, pipeline->excess_work) && shard->turns.extra_commands <= 0)
         pipeline->is_short = false;
 }

@@ -16,8 +16,9 @@
  *       owner.
  *   I5  A turn ends only between two commands, before the second is admitted. What has been routed is never reordered.
  *   I6  A short pipeline (conn.h) that has begun is exempt from I1 and I2 until it proves *slow*: its commands have
- *       taken three slices more than their allowance, a 32nd of a slice each. One command counts for at most one
- *       slice, and only with its own time (turn_own_ticks). The rest of a long or slow one is not exempt.
+ *       taken 21 slices more than their allowance, a 32nd of a slice each. One command counts only with its own time
+ *       (turn_own_ticks), and for at most seven slices. Within a turn, any that takes a slice counts for seven, because
+ *       an estimate may be far too low. The rest of a long or slow pipeline is not exempt.
  *   I7  A pipeline of fewer than CONN_WINDOW commands is exempt, however slow it is. Only if all clients or all its
  *       keys wait for it (route_stretch.h), it is cut after a thousand slices.
  *

@@ -17,6 +17,7 @@ NOTHING_IS_SLOW = {"client-turn-us": 100_000, "move-clients": "no"}
 LIBRARY = """#!lua name=pipelines
 redis.register_function('call', function(keys, args) return redis.call(unpack(args)) end)
 redis.register_function('loop', function() while true do end end)
+redis.register_function('spin', function() local stop = os.clock() + 0.002 while os.clock() < stop do end end)
 redis.register_function('count', function(keys, args) redis.call('SINTERCARD', 2, keys[1], keys[1]) return redis.call('INCR', keys[2]) end)"""
 COUNTING_LIBRARY = """#!lua name=counting
 local calls = 0
@@ -289,9 +290,16 @@ def test_a_slow_pipeline_is_cut(new_server, divider):
     assert int(info_dict(neighbour("INFO", "stats"))["interrupted_pipelines"]) > 0
 
 
+@pytest.mark.parametrize(("shard_count", "divider"), [(1, []), (2, []), (2, [("CLIENT", "GETREDIR")])], ids=["turn", "transaction", "solo"])
+def test_a_pipeline_of_a_few_slices_is_not_cut(new_server, shard_count, divider):
+    _, client, _ = start(new_server, {"client-turn-us": 10_000}, shard_count)
+    client.pipeline(*[("FCALL", "spin", 0)] * 20, *divider, *[("FCALL", "spin", 0)] * 20)
+    assert info_dict(client("INFO", "stats"))["interrupted_pipelines"] == "0"
+
+
 def test_a_pipeline_is_not_cut_for_time_in_which_its_thread_does_not_run(new_server):
-    _, client, _ = start(new_server, {"client-turn-us": 10_000, "enable-debug-command": "yes"}, shards=2)
-    client.pipeline(INCR, *[("MULTI",), ("DEBUG", "SLEEP", 0.02), ("EXEC",)] * 5, *[("PING",)] * 32, INCR)
+    _, client, _ = start(new_server, {"client-turn-us": 5000, "enable-debug-command": "yes"}, shards=2)
+    client.pipeline(INCR, *[("MULTI",), ("DEBUG", "SLEEP", 0.04), ("EXEC",)] * 5, *[("PING",)] * 32, INCR)
     assert counts(client) == (0, 1) and info_dict(client("INFO", "stats"))["interrupted_pipelines"] == "0"
 
 
