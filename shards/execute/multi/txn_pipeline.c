@@ -43,7 +43,7 @@ static bool txn_pipeline_admits(struct shard *shard, const struct request *reque
     if (request->multi->has_several_slots && !slot_check_is_settled(shard, request))
         return false;
     uint32_t flags = item->command->flags & CMD_MAY_WRITE ? CMD_DENYOOM : item->command->flags;
-    return !memory_limits_is_any_set(shard) || item->refusal != NULL ||
+    return !memory_limits_is_any_set(shard) || item->is_refused ||
            memory_limits_refusal(shard, request->db, flags) == NULL;
 }
 
@@ -75,14 +75,15 @@ static bool txn_pipeline_has_hidden_expiry(const struct exec *x, const struct mu
     return has_hidden;
 }
 
-static void txn_pipeline_run_item(struct exec *x, struct multi_batch_item *item) {
+static void txn_pipeline_run_item(struct exec *x, const struct multi_batch *batch,
+                                  struct multi_batch_item *item) {
     int db = x->db;
     struct nested_call call = {item->command, item->argc, item->argv, &db, x->out->proto};
     const struct buf *reply = x->out->buf;
     size_t before = reply->len;
-    if (UNLIKELY(item->refusal != NULL)) {
-        resp_err(x->out, item->refusal);
-        stats_record_rejected(x->host, item->command, reply_err_text(item->refusal));
+    if (UNLIKELY(item->is_refused)) {
+        resp_err(x->out, batch->oom_error);
+        stats_record_rejected(x->host, item->command, reply_err_text(batch->oom_error));
         item->reply_bytes = reply->len - before;
         return;
     }
@@ -117,7 +118,7 @@ static unsigned txn_pipeline_run_items(struct exec *x, struct multi_batch *batch
             (i + 1 == batch->count && txn_pipeline_has_woken(x)))
             undo_fail(x->undo, UNDO_NEEDS_ROOM);
         if (!undo_has_failed(x->undo))
-            txn_pipeline_run_item(x, &batch->items[i]);
+            txn_pipeline_run_item(x, batch, &batch->items[i]);
         if (undo_has_failed(x->undo) || i + 1 == batch->count)
             return i + 1;
         uint64_t before = ticks;

@@ -174,7 +174,9 @@ static bool stretch_txn_add(struct shard *shard, struct conn *conn, struct stret
     struct multi_batch *batch = txn->batch;
     multi_batch_add(batch, p->command, p->argc, p->argv, NULL);
     batch->items[batch->count - 1].slot_check = r.slot_check;
-    batch->items[batch->count - 1].refusal = refusal;
+    batch->items[batch->count - 1].is_refused = refusal != NULL;
+    if (refusal != NULL)
+        batch->oom_error = refusal;
     batch->has_several_slots |= r.slot_check != 0 && r.slot_check != batch->items[0].slot_check;
     DYNARRAY_PUSH(&txn->offsets, conn_input_offset_after(conn, p));
     return true;

@@ -20,12 +20,11 @@ struct multi_batch_item {
     unsigned key_count;  /* set at EXEC: how many of multi_batch.keys belong to the command */
     struct bytes *argv;  /* one allocation, including the short arguments */
     unsigned position;   /* in a part of a one-phase EXEC: the index in the whole transaction; else 0 */
-    bool is_copy;        /* a PUBLISH that another part of a one-phase EXEC counts and propagates */
-    bool is_killed;      /* a script that has been killed in an attempt, and does not run in a retry */
+    bool is_copy : 1;    /* a PUBLISH that another part of a one-phase EXEC counts and propagates */
+    bool is_killed : 1;  /* a script that has been killed in an attempt, and does not run in a retry */
+    bool is_refused : 1; /* in a pipeline: admission has refused it, with multi_batch.oom_error */
     uint16_t slot_check; /* in a pipeline: see struct request */
-    const struct reply_err
-        *refusal;       /* in a pipeline: the OOM error with which admission has refused it, or NULL */
-    size_t reply_bytes; /* the length of the reply's text, once the command has run */
+    size_t reply_bytes;  /* the length of the reply's text, once the command has run */
 };
 
 struct multi_batch {
@@ -56,6 +55,7 @@ struct multi_batch {
     bool has_few_commands;  /* the pipeline is exempt from being cut (I7 of turn.h) */
     bool has_several_slots; /* in cluster mode; the request then has none */
     unsigned run_count;     /* the commands that have run for good, once the reply has come */
+    const struct reply_err *oom_error;
 };
 
 struct multi_batch *multi_batch_new(void);
