@@ -44,7 +44,8 @@ struct shard_conn_route {
     uint16_t last_writer;    /* a shard that the last write went to */
     bool looks_ahead;        /* short pipelines are always looked through (route_stretch.h) */
     bool has_retracted;      /* one has been taken back for that */
-    uint16_t later_kinds;    /* what was found in their later windows (prefetch.h) */
+    bool has_seen_ahead;     /* no command of the current one has to wait for the server */
+    uint16_t later_kinds;    /* what was found in its later windows (prefetch.h) */
     uint64_t searched_bytes; /* the input offset up to which that has been done */
     struct shard_conn_stretch stretch;
     uint64_t

@@ -92,7 +92,7 @@ static int64_t find_awaited_ms(const struct shard *shard, const struct shard_set
 static bool postpone_ping(struct shard *shard, struct conn *conn) {
     struct script_wait *wait = &shard->scripting->wait;
     int64_t since_ms = health_delay_since_ms(shard->server);
-    if (LIKELY(since_ms == 0) || wait->is_delay_over || shard_conn_of(conn)->is_queueing)
+    if (LIKELY(since_ms == 0) || wait->is_delay_over)
         return false;
     if (wait->delay_ms == 0)
         wait->delay_ms = since_ms;
@@ -101,28 +101,48 @@ static bool postpone_ping(struct shard *shard, struct conn *conn) {
     return true;
 }
 
+/* Suspends the connection and returns true, if find_awaited_ms finds a script. */
+static bool postpone_for_scripts(struct shard *shard, struct conn *conn, const struct shard_set *needed,
+                                 uint64_t flag) {
+    int64_t awaited_ms =
+        needed != NULL && shard_set_is_empty(needed) ? -1 : find_awaited_ms(shard, needed, flag);
+    if (awaited_ms < 0)
+        return false;
+    conn->activity.last_ms = awaited_ms;
+    conn_suspend(conn, SUSPEND_SCRIPT);
+    return true;
+}
+
 bool script_wait_postpone(struct shard *shard, struct conn *conn, const struct request *r, bool is_busy) {
     if (UNLIKELY(health_is_probe(r->command)))
-        return postpone_ping(shard, conn);
+        return !shard_conn_of(conn)->is_queueing && postpone_ping(shard, conn);
     bool allows_busy = r->command->flags & CMD_ALLOW_BUSY;
     bool is_about_scripts = allows_busy && r->command->group == GROUP_SCRIPTING;
     if (LIKELY(!is_about_scripts &&
                atomic_load_explicit(&shard->server->slow_scripts, memory_order_relaxed) == 0) ||
         multi_should_queue(conn, r->command))
         return false;
-    int64_t awaited_ms = -1;
-    if (is_about_scripts && !is_busy) {
-        awaited_ms = find_awaited_ms(shard, NULL, RUNNING_IS_ON);
-    } else if (!allows_busy) {
-        struct shard_set needed = find_needed_shards(shard, conn, r);
-        if (!shard_set_is_empty(&needed))
-            awaited_ms = find_awaited_ms(shard, &needed, RUNNING_IS_SLOW);
-    }
-    if (awaited_ms < 0)
+    if (allows_busy)
+        return is_about_scripts && !is_busy && postpone_for_scripts(shard, conn, NULL, RUNNING_IS_ON);
+    struct shard_set needed = find_needed_shards(shard, conn, r);
+    return postpone_for_scripts(shard, conn, &needed, RUNNING_IS_SLOW);
+}
+
+bool script_wait_postpone_ahead(struct shard *shard, struct conn *conn, const struct request *r,
+                                bool is_queued) {
+    if (health_is_probe(r->command))
+        return !is_queued && postpone_ping(shard, conn);
+    if ((r->command->flags & CMD_ALLOW_BUSY) || r->command->scope == SCOPE_MULTI)
         return false;
-    conn->activity.last_ms = awaited_ms;
-    conn_suspend(conn, SUSPEND_SCRIPT);
-    return true;
+    struct shard_set needed = {{0}};
+    script_busy_add_shards(shard, r, &needed);
+    return (is_queued || shard_set_count(&needed) > 1) &&
+           postpone_for_scripts(shard, conn, &needed, RUNNING_IS_SLOW);
+}
+
+bool script_wait_is_possible(const struct shard *shard) {
+    return atomic_load_explicit(&shard->server->slow_scripts, memory_order_relaxed) != 0 ||
+           health_delay_since_ms(shard->server) != 0;
 }
 
 /* Connections leave the list one by one: one may start a busy script, whose nested loop must find the others. */

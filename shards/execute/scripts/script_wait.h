@@ -39,6 +39,14 @@ void script_wait_note_slow(struct shard *shard, const struct exec *x);
 bool script_wait_postpone(struct shard *shard, struct conn *conn, const struct request *request,
                           bool is_busy);
 
+/* Like script_wait_postpone, for a later command of the connection's pipeline, while nothing is busy. `is_queued`: it
+ * will be part of a transaction. */
+bool script_wait_postpone_ahead(struct shard *shard, struct conn *conn, const struct request *request,
+                                bool is_queued);
+
+/* False if script_wait_postpone_ahead need not be called. */
+bool script_wait_is_possible(const struct shard *shard);
+
 /* Offers the waiting commands again, at most once per millisecond. In each iteration with SUSPEND_SCRIPT connections,
  * on the shard's own thread. */
 void script_wait_poll(struct shard *shard);

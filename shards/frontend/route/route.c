@@ -521,19 +521,10 @@ bool route_is_migrate(const struct conn *conn, const struct command *command) {
 /* Returns true after suspending the connection, if the gate makes its command wait. */
 static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     const struct command *command = parsed->command;
-    /* While a script or file operation delays the server (health.h), further scripts wait like writes. Read-only
-     * scripts that kept overlapping would never let the writes resume. */
-    bool prolongs_delay = command->group == GROUP_SCRIPTING && !(command->flags & CMD_ALLOW_BUSY) &&
-                          health_delay_since_ms(shard->server) != 0;
-    struct gate_request request = {
-        .command = command,
-        .argc = parsed->argc,
-        .argv = parsed->argv,
-        .queue = multi_executed(conn, command),
-        .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0,
-        .ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command),
-        .is_solo = solo_exempts(shard, conn, parsed),
-    };
+    struct gate_request request = route_wait_gate_request(shard, parsed);
+    request.queue = multi_executed(conn, command);
+    request.ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command);
+    request.is_solo = solo_exempts(shard, conn, parsed);
     return gate_request_postpone(shard, conn, GATE_FOR_COMMAND, &request);
 }
 
@@ -609,7 +600,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     bool is_refused = (UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error)) ||
                       route_stretch_refuses(conn, parsed, &error);
     if (!is_refused &&
-        (route_waits_for_publisher(shard, conn, command) || script_wait_postpone(shard, conn, &r, is_busy) ||
+        (route_waits_for_publisher(shard, conn, command) ||
+         route_stretch_waits_for_server(shard, conn, parsed, &r, is_busy) ||
          route_stretch_postpone(shard, conn, parsed, &r) || solo_postpone_change(shard, conn, parsed)))
         return false;
     route_count(shard, conn, &r);

@@ -9,7 +9,7 @@
  * A *long* command such as VADD keeps its place in a short pipeline, and so delays the replies to its shard's later
  * writes (lock_wait.h). Such a pipeline therefore waits for its connection's earlier commands, like a stretch.
  *
- *   I1  Input is looked through once, however often its connection waits. The result is kept until more arrives.
+ *   I1  Input is searched once, however often its connection waits. The result is kept until more arrives.
  *   I2  A stretch that has been found stays as it is until it has begun, so a client that keeps sending gets on.
  *   I3  A stretch begins when all earlier commands of its connection have been answered.
  *   I4  It begins at an admitted command on data or channels. So a client that may use neither delays nobody. */
@@ -18,6 +18,7 @@
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/multi/multi.h"
 #include "shards/execute/owner/txn_retry.h"
+#include "shards/execute/scripts/script_wait.h"
 #include "shards/execute/scripts/scripting.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/audience.h"
@@ -154,11 +155,15 @@ bool route_stretch_keeps_place(struct conn *conn, const struct conn_request *par
     return (pipeline->has_kept_place && pipeline->is_short) || solo_includes(conn, parsed);
 }
 
+static bool stretch_is_boundary(const struct stretch_search *search, const struct command *command) {
+    return (command->flags & CMD_NO_MULTI) || route_is_migrate(search->conn, command) ||
+           stretch_may_ask_nodes(search, command) ||
+           (command->scope == SCOPE_CONN && (command->flags & CMD_BLOCKING));
+}
+
 static unsigned stretch_find_own_traits(const struct stretch_search *search, const struct conn_request *p) {
     const struct command *command = p->command;
-    if ((command->flags & CMD_NO_MULTI) || route_is_migrate(search->conn, command) ||
-        stretch_may_ask_nodes(search, command) ||
-        (command->scope == SCOPE_CONN && (command->flags & CMD_BLOCKING)))
+    if (stretch_is_boundary(search, command))
         return STRETCH_IS_BOUNDARY;
     unsigned traits = stretch_find_traits(search, p);
     if (route_wait_holds_later(&(struct request){.command = command, .argc = p->argc, .argv = p->argv}))
@@ -315,9 +320,11 @@ ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct c
     if (route->stretch.last_offset != 0 &&
         route->stretch.last_offset < conn_input_offset_after(conn, window->requests))
         route_stretch_forget(conn); /* the stretch's commands have been refused */
-    if (stretch_is_unknown(conn) && stretch_find(shard, conn, window->requests))
+    route->has_seen_ahead &= conn_is_in_short_pipeline(conn);
+    bool may_wait_ahead = !route->has_seen_ahead && script_wait_is_possible(shard);
+    if ((stretch_is_unknown(conn) && stretch_find(shard, conn, window->requests)) || may_wait_ahead)
         stretch_try_retract(shard, conn);
-    for (int i = 0; route->stretch.last_offset != 0 && i < window->count; i++)
+    for (int i = 0; (route->stretch.last_offset != 0 || may_wait_ahead) && i < window->count; i++)
         window->requests[i].is_simple = false;
     bool has_later = window->pipeline->is_short && window->pipeline->unparsed.len != 0;
     return has_later ? route->later_kinds & AUDIENCE_KINDS : 0;
@@ -336,6 +343,73 @@ unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsign
 void route_stretch_forget(struct conn *conn) {
     shard_conn_of(conn)->route.stretch = (struct shard_conn_stretch){};
     shard_conn_of(conn)->route.searched_bytes = 0;
+}
+
+/* ---- waiting ahead ---- */
+
+static bool stretch_may_begin_at(const struct command *command) {
+    return stretch_find_use(command) != 0 || multi_action_of(command) == MULTI_EXECUTES;
+}
+
+/* Returns true after suspending the connection, if the gate would make this later command wait. A blocking pop waits
+ * by itself, so that it is cancelled if the client leaves (gate_request.c). MIGRATE has paused its own keys. */
+static bool stretch_awaits_gate(struct shard *shard, struct conn *conn, const struct conn_request *p) {
+    if (gate_is_open(shard) || command_has(p->command, TRAIT_BLOCKING_POP))
+        return false;
+    struct gate_request request = route_wait_gate_request(shard, p);
+    request.is_ahead = true;
+    request.ignores_moving_keys = shard_conn_of(conn)->migrate_job != NULL;
+    struct buf error = {};
+    bool is_admitted = admission_check_server(shard, conn, p, &error);
+    buf_deinit(&error);
+    return is_admitted && gate_request_postpone(shard, conn, GATE_FOR_COMMAND, &request);
+}
+
+/* Returns true after suspending the connection, if a command after `first` would wait for the server. The search ends
+ * at an administrative command, which may be meant to end that wait. */
+ATTR_NOINLINE static bool stretch_waits_ahead(struct shard *shard, struct conn *conn,
+                                              const struct conn_request *first) {
+    struct stretch_search search = {.shard = shard, .conn = conn, .db = multi_db(conn)};
+    struct pipeline_reader reader;
+    pipeline_reader_init(&reader, conn, first + 1);
+    bool is_waiting = false;
+    for (const struct conn_request *p; !is_waiting && (p = pipeline_reader_next(&reader)) != NULL;) {
+        const struct command *command = p->command;
+        if (command == NULL || !command_arity_ok(command, p->argc) || stretch_is_denied(&search, p))
+            continue;
+        if ((command->flags & CMD_ADMIN) || stretch_is_boundary(&search, command) ||
+            stretch_is_background_read(p))
+            break;
+        struct request r = {.command = command, .argc = p->argc, .argv = p->argv, .db = search.db};
+        is_waiting =
+            stretch_awaits_gate(shard, conn, p) ||
+            (!command_is_ordered(command) && script_wait_postpone_ahead(shard, conn, &r, search.is_queueing));
+        enum multi_action action = multi_action_of(command);
+        search.is_queueing = action == MULTI_OPENS ||
+                             (search.is_queueing && action != MULTI_EXECUTES && action != MULTI_DISCARDS);
+        search.db = multi_db_after(shard, command, p->argv, search.db);
+    }
+    pipeline_reader_deinit(&reader);
+    return is_waiting;
+}
+
+/* A script that becomes slow while a pipeline is being routed is not waited for, as if it had become so just after. An
+ * ordered command may always wait, because no data follows it outside a stretch. */
+bool route_stretch_waits_for_server(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
+                                    const struct request *request, bool is_busy) {
+    const struct command *command = parsed->command;
+    struct shard_conn *state = shard_conn_of(conn);
+    state->route.has_seen_ahead &= conn_is_in_short_pipeline(conn);
+    if (state->route.iteration == shard->iteration && conn_is_in_short_pipeline(conn))
+        return route_wait_is_ordered(conn, command) && script_wait_postpone(shard, conn, request, is_busy);
+    if (script_wait_postpone(shard, conn, request, is_busy))
+        return true;
+    if (!route_wait_would_interrupt(conn, parsed) || state->route.has_seen_ahead ||
+        LIKELY(gate_is_open(shard) && !script_wait_is_possible(shard)) || is_busy || state->solo != NULL ||
+        !stretch_may_begin_at(command) || multi_should_queue(conn, command))
+        return false;
+    state->route.has_seen_ahead = !stretch_waits_ahead(shard, conn, parsed);
+    return !state->route.has_seen_ahead;
 }
 
 /* ---- beginning ---- */
@@ -367,7 +441,7 @@ ATTR_NOINLINE static bool stretch_begin(struct shard *shard, struct conn *conn,
         route_stretch_forget(conn);
         return false;
     }
-    if (stretch_find_use(parsed->command) == 0 && multi_action_of(parsed->command) != MULTI_EXECUTES) /* I4 */
+    if (!stretch_may_begin_at(parsed->command)) /* I4 */
         return false;
     if (stretch_waits_first(shard, conn, parsed))
         return true;

@@ -13,6 +13,9 @@
  * to the last are a *stretch*. A stretch runs as one transaction on its keys if that gives the same results
  * (route_stretch_txn.h), and otherwise as a solo (solo.h).
  *
+ * A command may also have to wait for the server: for a slow script (script_wait.h), or at the gate. Holding up the
+ * others would prolong that. So its pipeline waits *ahead*, before its first command on data.
+ *
  * Only on the own thread of the connection's shard. */
 #pragma once
 
@@ -27,6 +30,11 @@
  * commands has had to wait. The earlier commands of that pipeline have not been sent yet. They are *retracted*, and the
  * pipeline begins again. */
 unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsigned needs);
+
+/* Call for an admitted command that has passed the gate. Returns true after suspending the connection, if the command
+ * must wait for a script, or its pipeline must wait ahead. `is_busy` is what the caller has read from busy_is_any. */
+bool route_stretch_waits_for_server(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
+                                    const struct request *request, bool is_busy);
 
 /* Call for an admitted command that is about to be routed as `request`. Returns true if it must stay in the input,
  * because it begins a stretch. The connection is resumed when its turn has come, or the stretch has run. */

@@ -6,6 +6,7 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/runtime/shard.h"
 #include "shards/search/definitions/definitions.h"
+#include "shards/storage/health/health.h"
 
 bool route_wait_holds_later(const struct request *r) {
     if (r->command->scope == SCOPE_ALL)
@@ -53,6 +54,18 @@ bool route_wait_for_earlier(struct shard *shard, struct conn *conn, const struct
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
             scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
            route_may_overtake_events(shard, conn, parsed, command);
+}
+
+/* While a script or file operation delays the server (health.h), further scripts wait like writes. Read-only scripts
+ * that kept overlapping would never let the writes resume. */
+struct gate_request route_wait_gate_request(const struct shard *shard, const struct conn_request *parsed) {
+    const struct command *command = parsed->command;
+    bool prolongs_delay = command->group == GROUP_SCRIPTING && !(command->flags & CMD_ALLOW_BUSY) &&
+                          health_delay_since_ms(shard->server) != 0;
+    return (struct gate_request){.command = command,
+                                 .argc = parsed->argc,
+                                 .argv = parsed->argv,
+                                 .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0};
 }
 
 bool route_wait_unwatches(const struct command *command) {

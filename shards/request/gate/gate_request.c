@@ -133,6 +133,8 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_cal
         exempt |= SERVER_PAUSES | GATE_BIT(GATE_HOLD) | GATE_BIT(GATE_SOLO);
     if (request->is_solo)
         exempt |= GATE_BIT(GATE_SOLO);
+    if (request->is_ahead)
+        exempt |= GATE_CLIENT_PAUSES | GATE_BIT(GATE_FAILOVER) | GATE_BIT(GATE_SLOTS_MOVING);
     /* A hold waits for every shard, so it would keep the operator from ending a server that has a stuck one. */
     if (command_has(request->command, TRAIT_LOGS_IN | TRAIT_STOPS_SERVER) && busy_is_any_stuck(shard->server))
         exempt |= GATE_BIT(GATE_HOLD);

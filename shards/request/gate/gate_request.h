@@ -20,6 +20,8 @@ struct gate_request {
     uint32_t added_flags;            /* enum command_flag: treat the command as if it had these too */
     bool ignores_moving_keys;        /* the command is only queued, or has paused those keys itself */
     bool is_solo;                    /* no solo holds the command back here (solo_exempts) */
+    bool
+        is_ahead; /* it comes later in its pipeline, which must not wait ahead for a pause that Redis has too */
 };
 
 /* True if the command uses keys or channels, and so waits during another client's solo. Needs no baton. */

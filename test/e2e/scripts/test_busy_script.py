@@ -11,7 +11,7 @@ from support import stall
 from support.metrics import start_with_metrics
 from support.placement import client_on, keys_of, owner
 from support.resp import Closed, Error, Status, encode
-from support.wait import let_time_pass, suspend, wait_until
+from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 
 BUSY = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 BUSY_FUNCTION = BUSY.replace("SCRIPT KILL", "FUNCTION KILL")
@@ -437,10 +437,42 @@ def test_early_commands_for_several_shards_get_busy_and_change_nothing(new_serve
     for client, line in zip(others, lines):
         client.send(*line.split())
     others[-1].send_raw(b"MULTI\r\nSET a 1\r\nSET b 1\r\nEXEC\r\n")
+    others[-2].send_raw(b"EXISTS c\r\nMSET a 1 b 1 c 1\r\n")
     assert [client.reply() for client, _ in zip(others, lines)] == [BUSY] * len(lines)
+    assert [others[-2].reply() for _ in range(2)][-1] == BUSY
     assert [others[-1].reply() for _ in range(4)][-1].code == "EXECABORT"
     assert killer("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
     wait_until(lambda: killer("DBSIZE") == 0)
+
+
+@pytest.mark.parametrize("has_replica", [False, True], ids=["alone", "writes wait"])
+def test_a_pipeline_that_must_wait_for_a_script_does_not_begin(new_server, has_replica):
+    """Otherwise other clients would get in between its commands."""
+    server = new_server(shards=3, args=stall.ARGS | {"busy-reply-threshold": 600000, "move-clients": "no", "repl-diskless-sync-delay": 0})
+    (slow,), (free,) = keys_of(1, 3), keys_of(2, 3)
+    read = [("GET", free)]
+    waiting = [[("PING",)], [("COPY", free, slow)], [("MGET", free, slow)], [("MULTI",), ("GET", slow), ("EXEC",)]]
+    if has_replica:
+        replica = new_server(shards=1).client()
+        assert replica("REPLICAOF", "127.0.0.1", server.port) == "OK"
+        wait_for_info(replica, "replication", "master_link_status", "up")
+        waiting = [[("EVAL_RO", "return 1", 1, free)], [("DEL", free)]]
+    pipelines = [before + commands + read for commands in waiting for before in (read, read * 40)]
+    runner, observer, probe, *clients = [client_on(server, shard) for shard in [1] + [0] * (2 + len(pipelines))]
+    for client in clients:
+        client.pipeline(*read * 300)  # an old connection
+
+    def is_waiting(client, commands):
+        client.send_raw(b"".join(encode(*command) for command in commands))
+        for _ in range(4):
+            observer("GET", free)
+        return client.is_silent(0.001)
+
+    runner.send("EVAL", FOREVER, 1, slow)
+    wait_until(lambda: is_waiting(probe, waiting[0]) or not probe.reply())
+    assert [commands for client, commands in zip(clients, pipelines) if not is_waiting(client, commands)] == []
+    assert observer.pipeline(*read, ("MGET", free, *keys_of(0, 3)))[-1] == [None, None]
+    server.kill()
 
 
 @pytest.mark.parametrize("line", ["INFO", "MEMORY STATS", "CLIENT LIST", "SLOWLOG LEN", "PUBSUB CHANNELS"])
