@@ -723,7 +723,8 @@ ATTR_NOINLINE static int route_timed_fast_path(struct shard *shard, struct conn 
 int route_commands(struct conn *conn, const struct conn_request *requests, int count) {
     struct shard *shard = conn->host->ctx;
     shard_assert_own_thread(shard); /* I5 */
-    if ((writer_hold_has(shard, conn->id) && writer_hold_suspend(shard, conn)) ||
+    if ((writer_hold_has(shard, conn->id) && !route_wait_would_divide(conn, requests) &&
+         writer_hold_suspend(shard, conn)) ||
         cold_budget_suspend(shard, conn))
         return 0;
     if (requests->is_simple && route_allows_fast_path(shard, conn) &&

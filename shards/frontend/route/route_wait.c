@@ -8,6 +8,12 @@
 #include "shards/search/definitions/definitions.h"
 #include "shards/storage/health/health.h"
 
+bool route_wait_would_divide(const struct conn *conn, const struct conn_request *parsed) {
+    return conn_is_in_short_pipeline(conn) &&
+           (route_wait_would_interrupt(conn, parsed) ||
+            (parsed->command != NULL && gate_request_is_held_by_solo(parsed->command)));
+}
+
 bool route_wait_holds_later(const struct request *r) {
     if (r->command->scope == SCOPE_ALL)
         return !command_has(r->command, TRAIT_UNORDERED) || (r->flags & REQUEST_FROM_PRIMARY);

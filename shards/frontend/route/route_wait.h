@@ -18,6 +18,9 @@ static inline bool route_wait_would_interrupt(const struct conn *conn, const str
            (window->pipeline->unparsed.len != 0 || parsed + 1 != window->requests + window->count);
 }
 
+/* True if a short pipeline has begun, and may have a command on keys from `parsed` on. */
+bool route_wait_would_divide(const struct conn *conn, const struct conn_request *parsed);
+
 /* True if later commands must wait for this one's reply: it is ordered (I3 of route.c), it may block, or it runs on all
  * shards and may finish incrementally. Stream reads block only with BLOCK. That word is looked for among all arguments,
  * because a group or consumer may be named STREAMS. */

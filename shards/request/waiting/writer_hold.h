@@ -2,8 +2,9 @@
  *
  * A write to an indexed key is answered at once, and indexed later. When such work piles up, the key's owner *holds*
  * the connection that has caused it: its next commands stay in its input until the owner releases it. Commands that
- * have been routed already still run. If there is no next command, its last replies wait instead, so that a client
- * that opens a connection for each write is slowed too. Other connections are not affected.
+ * have been routed already still run, and so does the rest of a short pipeline. If there is no next command, its last
+ * replies wait instead, so that a client that opens a connection for each write is slowed too. Other connections are
+ * not affected.
  *
  * A connection may be held by several shards, and for several backlogs. All streams from a primary count as one
  * connection of shard 0. The caller holds the shard's baton. */

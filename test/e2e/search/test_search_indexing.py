@@ -81,6 +81,17 @@ def send_together(node, *batches):
             client.send_raw(b"".join(encode(*command) for command in commands))
 
 
+@pytest.mark.own_shards("a hold begins within a pipeline only if that runs on its own shard")
+def test_a_hold_lets_no_client_into_a_short_pipeline(new_server):
+    node = new_server(shards=1, args=ARGS)
+    writer, neighbour = node.client(), node.client()
+    run(writer, CREATE)
+    run(neighbour, "PING")
+    send_together(node, (writer, [("INCR", "n"), ("EVAL", COPY, 0, 600, TEXT, "doc:"), ("INCR", "n")]), (neighbour, [("INCR", "n")]))
+    first, _, last = (writer.reply() for _ in range(3))
+    assert last == first + 1 and holds(writer) == 1
+
+
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_released_writers_take_turns(new_server):
     node = new_server(shards=1, args=ARGS | {"client-turn-us": 1})
