@@ -131,7 +131,6 @@ MECHANISMS = {
     "simd": ("CPU µs per BITCOUNT of 1 MiB", timed("BITCOUNT a", setup=BITMAPS, pipeline=1)),
     "listpack_finder": ("CPU µs per SMISMEMBER of 100 members", timed(f"SMISMEMBER s {' '.join(FIELDS)}", setup=[("SADD", "s", *FIELDS)])),
     "entry_recycling": ("CPU µs per SET of 10 to 500 B, 1 million keys, 50 x 16", timed(SET, keys=1000000, data_bytes="10-500")),
-    "block_cache": ("CPU µs per SET of 1 MiB, 16 shards, 10 x 1", timed(SET, keys=200, data_bytes=1 << 20, shards=16, connections=10, pipeline=1)),
     "buffer_rewind": ("resident MB, SET of 1 KiB on 10,000 keys, 50 x 16", resident_after_sets),
     "early_send": ("CPU µs per GET of 4 KiB, 50 x 16", timed(GET, keys=10000, data_bytes=4096)),
     "shared_field_names": ("B per hash of 5 fields", hash_bytes),

@@ -49,7 +49,7 @@ size_t blob_capacity(const struct blob *blob) {
 void blob_release(struct blob *blob) {
     if (blob &&
         (!blob_is_shared(blob) || atomic_fetch_sub_explicit(&blob->refs, 1, memory_order_acq_rel) == 1))
-        mem_pass_on(blob);
+        mem_free(blob);
 }
 
 size_t blob_charged_bytes(const struct blob *blob) {

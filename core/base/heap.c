@@ -42,7 +42,6 @@
  * is. */
 #include "core/base/heap.h"
 
-#include "core/base/block_cache.h"
 #include "core/base/fit_heap.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
@@ -97,7 +96,6 @@ struct heap {
     unsigned window_count; /* allocations in this window of POPULAR_WINDOW */
     struct fit_heap fit;
     atomic_bool is_fit_sparse; /* as of the last heap_age; a hint for other threads */
-    struct block_cache *cache;
     size_t retained_bytes_max;
     /* The idle pages of `pages` and of `fit` that heap_release_idle has yet to return. */
     size_t releasable_pages, releasable_fit_pages;
@@ -140,10 +138,6 @@ struct heap *heap_new(void) {
 
 bool heap_has_slabs(const struct heap *heap) {
     return heap->has_slabs;
-}
-
-void heap_set_cache(struct heap *heap, struct block_cache *cache) {
-    heap->cache = cache;
 }
 
 static void heap_release(struct heap *heap) {
@@ -365,12 +359,6 @@ ATTR_NOINLINE static void *heap_alloc_large(struct heap *heap, size_t bytes, siz
     if (bytes > PTRDIFF_MAX)
         return NULL;
     bytes = size_class_round(bytes);
-    if (bytes >= BLOCK_CACHE_BLOCK_BYTES_MIN && heap->cache != NULL && !is_counted &&
-        alignment == FIT_HEAP_ALIGNMENT) {
-        void *block = block_cache_take(heap->cache, bytes);
-        if (block != NULL)
-            return block;
-    }
     heap_collect(heap);
     if (bytes <= SIZE_CLASS_BYTES_MAX)
         return heap_alloc_fit(heap, bytes, alignment, is_counted);
@@ -517,15 +505,6 @@ void heap_free(struct heap *current, void *block) {
     heap_free_local(heap, block, false);
 }
 
-void heap_pass_on(struct heap *current, void *block) {
-    dcheck(!heap_is_counted(block));
-    size_t bytes = heap_block_bytes(block);
-    bool is_eligible = OPTIMIZATION(block_cache) && bytes >= BLOCK_CACHE_BLOCK_BYTES_MIN && current != NULL &&
-                       current->cache != NULL;
-    if (!is_eligible || !block_cache_put(current->cache, block, bytes))
-        heap_free(current, block);
-}
-
 bool heap_has_remote_frees(const struct heap *heap) {
     return heap != NULL && !sync_is_empty(&heap->remote_frees, memory_order_relaxed);
 }
@@ -579,7 +558,8 @@ void *heap_alloc_recycled(struct heap *heap, size_t bytes) {
 /* ---- defragmentation ---- */
 
 bool heap_is_foreign(const struct heap *heap, const void *block) {
-    return heap_of(block) != heap && heap_block_bytes(block) < BLOCK_CACHE_BLOCK_BYTES_MIN;
+    enum { LARGE_BYTES = 64 << 10 };
+    return heap_of(block) != heap && heap_block_bytes(block) < LARGE_BYTES;
 }
 
 bool heap_should_move(const struct heap *heap, const void *block) {
@@ -639,8 +619,6 @@ bool heap_needs_aging(const struct heap *heap) {
 }
 
 void heap_purge(struct heap *heap) {
-    if (heap->cache != NULL)
-        block_cache_purge(heap->cache);
     heap_age(heap);
     heap->releasable_pages = heap->releasable_fit_pages = 0;
     fit_heap_release(&heap->fit, SIZE_MAX);

@@ -16,12 +16,11 @@
 
 #include <stdint.h>
 
-struct block_cache;
 struct heap;
 
 /* The sizes that a heap reports, in bytes. */
 struct heap_stats {
-    size_t allocated;   /* blocks in use, including those awaiting heap_collect or in the block cache */
+    size_t allocated;   /* blocks in use, including those awaiting heap_collect */
     size_t active;      /* pages that hold such blocks */
     size_t active_peak; /* the highest `active` since heap_reset_peak */
     size_t resident;    /* active pages, free pages not yet returned to the operating system, and metadata */
@@ -40,10 +39,6 @@ struct heap *heap_new(void);
 struct heap *heap_new_without_slabs(void);
 
 bool heap_has_slabs(const struct heap *heap);
-
-/* Makes the heap exchange large uncounted blocks through `cache`, or through none if it is NULL. The cache must stay
- * valid until the next call. */
-void heap_set_cache(struct heap *heap, struct block_cache *cache);
 
 /* Frees a heap, which may be NULL. If blocks are still allocated, they stay valid and the heap is never freed. */
 void heap_delete(struct heap *heap);
@@ -94,9 +89,6 @@ void heap_recycle(struct heap *current, void *block, size_t bytes);
 /* Like heap_alloc, but prefers the block of that size class that was recycled last. */
 void *heap_alloc_recycled(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 
-/* Like heap_free, for an uncounted block. A large one goes to the block cache of `current`, if that has room. */
-void heap_pass_on(struct heap *current, void *block);
-
 /* True if `block` belongs to another heap, and is small enough to keep much more than its own size resident there. */
 bool heap_is_foreign(const struct heap *heap, const void *block);
 
@@ -129,7 +121,7 @@ bool heap_needs_aging(const struct heap *heap);
 /* Frees the recycled blocks, and ends an observation period for heap_release_idle. */
 void heap_age(struct heap *heap);
 
-/* Empties the block cache, and returns all free pages to the operating system. */
+/* Returns all free pages to the operating system. */
 void heap_purge(struct heap *heap);
 
 /* Reads the heap's running sums. O(1). */

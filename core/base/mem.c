@@ -462,13 +462,6 @@ void mem_free_tight(void *block, size_t bytes) {
         mem_malloc_free(block);
 }
 
-void mem_pass_on(void *block) {
-    if (mem_is_in_heap(block))
-        heap_pass_on(mem_heap, block);
-    else
-        mem_malloc_free(block);
-}
-
 size_t mem_usable(const void *block) {
     if (mem_is_in_heap(block))
         return heap_block_bytes(block);

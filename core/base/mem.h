@@ -78,9 +78,6 @@ char *mem_dup_text(struct bytes text) ATTR_MUST_USE;
 /* Frees `block`; NULL is allowed. */
 void mem_free(void *block);
 
-/* Like mem_free, for an uncounted block of a kind that any shard may need next (block_cache.h). Not for NULL. */
-void mem_pass_on(void *block);
-
 /* Usable size of the block in bytes: the requested size rounded up to its size class. */
 size_t mem_usable(const void *block);
 

@@ -34,7 +34,7 @@ def newer_form(old, new):
     return Restriction(re.escape(old) + r"\b", old, f"use {new}", scope=EVERYWHERE)
 
 
-ATOMIC_USERS = (SHARDS, "core/io/", r"core/base/((blob|block_cache|heap|page_heap)\.[ch]|mem\.c|sync\.h)", r"core/ds/cow\.c",
+ATOMIC_USERS = (SHARDS, "core/io/", r"core/base/((blob|heap|page_heap)\.[ch]|mem\.c|sync\.h)", r"core/ds/cow\.c",
                 r"core/value/hash_names\.", r"net/conn\.h", r"core/log/logger\.")
 SYNC = r"core/base/sync\.h"
 USE_SYNC = "spin locks and lock-free structures come from libck: use or extend core/base/sync.h"

@@ -100,7 +100,7 @@ void tier_read__free(struct tier_read *read) {
         tier_decode__end(&join->decoding);
     tier__unpin(read->tier, read->location);
     if (read->buffer != NULL)
-        mem_pass_on(read->buffer);
+        mem_free(read->buffer);
     mem_free(join);
     mem_free(read);
 }

@@ -209,7 +209,7 @@ static void write_on_done(struct io_file_op *op, enum err result, size_t written
     block->stream->unwritten_bytes -= block->bytes;
     link_remove(&block->link);
     write_leave_region(tier, tier_file_region(tier->file, block->offset));
-    mem_pass_on(block->data);
+    mem_free(block->data);
     mem_free(block);
 }
 

@@ -3,7 +3,7 @@
  * Releasing a page and faulting it in again costs more than copying it, so a heap keeps free pages for reuse. A page is
  * released after two periods of 500 ms without use, or when the heap keeps too many. Each shard may keep an equal part
  * of a budget for the process, plus a fraction of what it has allocated. That budget is 128 MiB, and shrinks to 1 MiB
- * as used_memory approaches its limit. The block cache, which shard 0 ages, may hold half as much again.
+ * as used_memory approaches its limit.
  *
  * Spare buffers are simply freed once per period, because allocating them again is cheap. Each tick also looks for
  * shared lists of field names that no hash uses any more (hash_names.h).
@@ -11,7 +11,6 @@
  * In a full cache, a heap of a few MiB releases and faults in pages often, because its share of the data varies. */
 #include "shards/storage/memory/memory_trim.h"
 
-#include "core/base/block_cache.h"
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -31,7 +30,6 @@ enum {
     RETAINED_PROCESS_BYTES_MIN = 1 << 20,
     RETAINED_HEADROOM_DIVISOR = 8,
     RETAINED_ACTIVE_DIVISOR = 48,
-    CACHED_USED_DIVISOR = 256, /* the block cache may also hold this fraction of used_memory */
     RECEIVE_PROCESS_BYTES = 64 << 20,
     RECEIVE_ADDRESS_SPACE_DIVISOR = 32,
     RECEIVE_PROCESS_BYTES_MIN = 4 << 20,
@@ -95,35 +93,15 @@ static bool release_pages(struct shard *shard, [[maybe_unused]] struct task *tas
     return true;
 }
 
-void memory_trim_init_server(struct server *server) {
-    server->trim->cache = server->shard_count > 1 ? block_cache_new() : NULL;
-}
-
-void memory_trim_deinit_server(struct server *server) {
-    block_cache_free(server->trim->cache);
-}
-
-void memory_trim_deinit(struct shard *shard) {
-    if (shard->trim->heap != NULL)
-        heap_set_cache(shard->trim->heap, NULL);
-}
-
 void memory_trim_configure(struct shard *shard) {
-    struct block_cache *cache = shard->server->trim->cache;
     struct heap *heap = shard->engine.heap;
     shard->outbox.free_bytes_max = server_budget_share(
         shard->server, trim_scale(shard, BATCHES_PROCESS_BYTES, MEMORY_BATCHES_DIVISOR), BATCHES_BYTES_MIN);
     if (!heap)
         return;
     uint64_t budget = trim_process_budget(shard);
-    shard->trim->heap = heap;
-    heap_set_cache(heap, cache);
     heap_set_retained_max(heap, budget / shard->server->shard_count +
                                     heap_stats(heap).active / RETAINED_ACTIVE_DIVISOR);
-    if (shard->index == 0 && cache != NULL) {
-        budget = budget / 2 + eviction_published_bytes(shard->server) / CACHED_USED_DIVISOR;
-        block_cache_set_limit(cache, MIN_OF(budget, RETAINED_PROCESS_BYTES_MAX));
-    }
 }
 
 void memory_trim_tick(struct shard *shard) {
@@ -137,8 +115,6 @@ void memory_trim_tick(struct shard *shard) {
     if (io_now_ns(shard->io) >= shard->trim->period_end_ns) {
         shard->trim->period_end_ns = io_now_ns(shard->io) + TRIM_PERIOD_NS;
         trim_buffers(shard);
-        if (shard->index == 0 && shard->server->trim->cache != NULL)
-            block_cache_age(shard->server->trim->cache);
         heap_age(heap);
     }
     shard->trim->tick_bytes_left = TRIM_BYTES_PER_TICK;

@@ -6,32 +6,18 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct server;
 struct shard;
 
 struct memory_trim {
-    struct heap *heap;            /* uses the cache; borrowed, and outlives the shard's engine; may be NULL */
-    int64_t period_end_ns;        /* io_now_ns clock */
-    uint64_t period_net_in_bytes; /* bytes received before this period */
+    int64_t period_end_ns;         /* io_now_ns clock */
+    uint64_t period_net_in_bytes;  /* bytes received before this period */
     uint64_t trimmed_net_in_bytes; /* bytes received before the last io_trim */
     struct task task;              /* releases idle pages; linked while it is queued */
     size_t tick_bytes_left;        /* the bytes that `task` may still release before the next tick */
 };
 
-/* Per server; constant. */
-struct memory_trim_shared {
-    struct block_cache *cache; /* NULL with one shard */
-};
-
-void memory_trim_init_server(struct server *server);
-void memory_trim_deinit_server(struct server *server);
-
-/* Connects the shard's heap to the block cache, and sets how much free memory the shard may keep for reuse. The caller
- * holds the baton. */
+/* Sets how much free memory the shard may keep for reuse. The caller holds the baton. */
 void memory_trim_configure(struct shard *shard);
-
-/* Disconnects the shard's heap from the block cache. */
-void memory_trim_deinit(struct shard *shard);
 
 /* The shard's part of the budget for receive buffers. */
 size_t memory_trim_receive_bytes(const struct shard *shard);

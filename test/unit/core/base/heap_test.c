@@ -1,7 +1,6 @@
 /* heap_test.c: size classes, slabs, frees from other heaps and the return of pages. */
 #include "core/base/heap.h"
 
-#include "core/base/block_cache.h"
 #include "core/base/page_heap.h"
 #include "core/base/rng.h"
 
@@ -245,29 +244,4 @@ Test(heap, moving_closes_gaps_that_no_block_fits_into_and_comes_to_an_end) {
     for (size_t i = 0; i < COUNT; i++)
         heap_free(heap, kept[i]);
     heap_delete(heap);
-}
-
-Test(heap, large_blocks_pass_between_heaps_within_a_limit_and_for_a_while) {
-    enum { BYTES = 1 << 20 };
-    struct heap *heap = heap_new(), *other = heap_new();
-    struct block_cache *cache = block_cache_new();
-    block_cache_set_limit(cache, BYTES);
-    heap_set_cache(heap, cache);
-    heap_set_cache(other, cache);
-    void *first = heap_alloc_uncounted(heap, BYTES), *second = heap_alloc_uncounted(heap, BYTES);
-    heap_pass_on(heap, first);
-    heap_pass_on(heap, second);
-    cr_assert_eq(heap_stats(heap).allocated, BYTES);
-    for (int period = 0; period < 3; period++) {
-        cr_assert_eq(heap_alloc_uncounted(other, BYTES - 1), first);
-        heap_pass_on(other, first);
-        block_cache_age(cache);
-    }
-    block_cache_age(cache);
-    cr_assert_eq(block_cache_bytes(cache), 0);
-    heap_collect(heap);
-    cr_assert_eq(heap_stats(heap).allocated, 0);
-    heap_delete(heap);
-    heap_delete(other);
-    block_cache_free(cache);
 }
