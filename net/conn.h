@@ -180,10 +180,8 @@ struct conn_host {
     struct link_groups conns_by_user; /* by the ID of conn->user; maintained by conn_user.h */
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
-    uint64_t reads;   /* reads from sockets */
-    uint64_t writes;  /* sends */
-    uint32_t period;  /* current sampling period, advanced by the shard */
-    uint32_t senders; /* connections that sent input in this period */
+    uint64_t reads;  /* reads from sockets */
+    uint64_t writes; /* sends */
     uint64_t protocol_errors;
 };
 
@@ -251,12 +249,11 @@ struct conn_counted {
 /* Input that has been received and has not run yet. Only conn_read.c changes it. */
 struct conn_input {
     struct resp_parser parser;
-    struct buf query;     /* unprocessed input */
-    size_t query_start;   /* leading bytes of `query` that were already executed; 0 unless conn->is_blocked */
-    size_t taken_bytes;   /* size of the last command offered to the host */
-    uint32_t read_period; /* host->period at the last read */
-    uint8_t short_reads;  /* receives left that stay short, because a large argument may follow */
-    struct buf deferred;  /* input received while conn->is_reading */
+    struct buf query;    /* unprocessed input */
+    size_t query_start;  /* leading bytes of `query` that were already executed; 0 unless conn->is_blocked */
+    size_t taken_bytes;  /* size of the last command offered to the host */
+    uint8_t short_reads; /* receives left that stay short, because a large argument may follow */
+    struct buf deferred; /* input received while conn->is_reading */
     struct large_args *large_args; /* the large arguments of the first command in `query`; NULL: none */
 };
 

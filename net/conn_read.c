@@ -449,8 +449,6 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     conn->host->reads++;
     conn->activity.reads++;
-    conn->host->senders += conn->input.read_period != conn->host->period;
-    conn->input.read_period = conn->host->period;
     conn->host->net_in_bytes += data.len;
     conn->activity.net_in_bytes += data.len;
     conn_usage_add(conn->usage, CONN_USAGE_IN_BYTES, data.len);

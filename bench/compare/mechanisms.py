@@ -29,7 +29,6 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from lib import host, launch, load, report  # noqa: E402
 from model import model  # noqa: E402
 
-import defaults  # noqa: E402
 import noisy_neighbour  # noqa: E402
 import search  # noqa: E402
 from data_types import send, used_bytes  # noqa: E402
@@ -87,11 +86,6 @@ def modelled(arguments, **options):
     return prepare
 
 
-def shared_cpus(stack, directives):
-    server = start(stack, directives, sorted(os.sched_getaffinity(0)), shards=None)
-    return lambda: defaults.run(server, "memtier's defaults", 1)["p99"]
-
-
 def worst_get(_, directives):
     streams, _ = noisy_neighbour.LOADS["10 such streams"]
     return lambda: noisy_neighbour.measure("basalt", program(directives), 1, streams, True)[noisy_neighbour.WAIT]
@@ -146,7 +140,6 @@ MECHANISMS = {
     "reply_spin": ("modelled ns per SET, 16 shards, no pipeline", modelled("--shards 16 --pipeline 1 --operations 30000")),
     "io-backend io_uring epoll": ("CPU µs per GET, 50 x 1", timed(GET, pipeline=1)),
     "visiting yes no": ("CPU µs per GET, 16 shards, 1 x 1", timed(GET, shards=16, connections=1, pipeline=1)),
-    "wake-coalescing yes no": ("p99 in ms, memtier's defaults on the same CPUs", shared_cpus),
     "client-turn-us 250 1000000": ("ms of the worst GET beside ten streams", worst_get),
     "key-placement-prefixes queue:*: unused:": ("CPU µs per script with an undeclared key, 16 shards, 50 x 1", timed(UNDECLARED, shards=16, pipeline=1)),
     "move-clients yes no": ("modelled ns per GET, 16 shards, no pipeline, one busy connection in four", modelled(f"--shards 16 {model.POOLS}")),

@@ -173,17 +173,6 @@ unsigned io_poll(struct io *io, int64_t timeout_ns) {
     return events + end_poll(io);
 }
 
-bool io_can_poll_many(const struct io *io) {
-    return io->ops->poll_many != NULL;
-}
-
-unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
-    if (io->direct && !io_direct_is_idle(io->direct))
-        count = 1;
-    unsigned events = io->ops->poll_many(io, begin_poll(io, timeout_ns), count);
-    return events + end_poll(io);
-}
-
 void io_trim(struct io *io) {
     if (io->ops->trim)
         io->ops->trim(io);

@@ -108,11 +108,6 @@ const char *io_backend_name(const struct io *io);
  * reused once it returns. */
 unsigned io_poll(struct io *io, int64_t timeout_ns);
 
-/* io_poll_many is like io_poll, but waits for about `count` events (wake-ups included) or the timeout. Available
- * only if io_can_poll_many returns true. While a direct operation is unfinished, it waits for one event. */
-bool io_can_poll_many(const struct io *io);
-unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count);
-
 /* Calls the handlers of everything that the last io_poll reaped. */
 void io_dispatch(struct io *io);
 

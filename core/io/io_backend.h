@@ -40,7 +40,6 @@ struct io_ops {
     bool has_sockets; /* streams use kernel file descriptors */
     void (*close)(struct io *io);
     unsigned (*poll)(struct io *io, int64_t timeout_ns);
-    unsigned (*poll_many)(struct io *io, int64_t timeout_ns, unsigned count); /* may be NULL */
     void (*dispatch)(struct io *io);
     void (*trim)(struct io *io); /* may be NULL */
     void (*wake)(struct io *io);

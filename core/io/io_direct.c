@@ -48,6 +48,10 @@ struct io_direct *io_direct_new(struct io *io) {
     return direct;
 }
 
+static bool io_direct_is_idle(const struct io_direct *direct) {
+    return link_is_empty(&direct->submitted) && link_is_empty(&direct->by_age);
+}
+
 void io_direct_free(struct io_direct *direct) {
     must(io_direct_is_idle(direct));
     must(direct->done_count == 0);
@@ -57,10 +61,6 @@ void io_direct_free(struct io_direct *direct) {
 void io_direct_submit(struct io_direct *direct, struct io_file_op *op) {
     op->by_age = (struct link){NULL, NULL};
     link_push_back(&direct->submitted, &op->link);
-}
-
-bool io_direct_is_idle(const struct io_direct *direct) {
-    return link_is_empty(&direct->submitted) && link_is_empty(&direct->by_age);
 }
 
 /* ---- completing ---- */

@@ -15,9 +15,6 @@ void io_direct_free(struct io_direct *direct);
 /* Queues op for the next poll, and borrows it until its on_done is called. */
 void io_direct_submit(struct io_direct *direct, struct io_file_op *op);
 
-/* True if no operation is unfinished. */
-bool io_direct_is_idle(const struct io_direct *direct);
-
 /* Bracket the backend's poll. io_direct_begin_poll starts operations and returns the timeout to use.
  * io_direct_end_poll updates io_file_busy_ns and returns how many operations await io_direct_dispatch. */
 int64_t io_direct_begin_poll(struct io_direct *direct, int64_t timeout_ns);

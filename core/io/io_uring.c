@@ -91,7 +91,7 @@ ATTR_NOINLINE static void sleep_watched(struct uring *u, int64_t timeout_ns) {
         io_uring_ring__enter(u, 0, 0);
 }
 
-static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
+static unsigned uring_poll(struct io *io, int64_t timeout_ns) {
     struct uring *u = uring_of(io);
     io->iteration++;
     io_uring_accept__retry(u, &timeout_ns);
@@ -99,19 +99,15 @@ static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned coun
     bool has_sends = u->sends != 0;
     while (u->sends != 0) /* I2 */
         io_uring_ring__await(u);
-    may_sleep = may_sleep && !has_reaped(u) && u->scanned - *u->ring->cq.khead < count;
-    if (may_sleep && UNLIKELY(io->watcher != NULL) && count == 1)
+    may_sleep = may_sleep && !has_reaped(u) && u->scanned == *u->ring->cq.khead;
+    if (may_sleep && UNLIKELY(io->watcher != NULL))
         sleep_watched(u, timeout_ns);
     else if (may_sleep)
-        io_uring_ring__enter(u, count, timeout_ns);
+        io_uring_ring__enter(u, 1, timeout_ns);
     else if (!has_sends && io_uring_ring__is_due(u))
         io_uring_ring__enter(u, 0, 0);
     io__update_clock(io);
     return reap(u);
-}
-
-static unsigned uring_poll(struct io *io, int64_t timeout_ns) {
-    return uring_poll_many(io, timeout_ns, 1);
 }
 
 static void handle_missed_cancel(struct uring *u, const struct io_uring_cqe *cqe) {
@@ -247,7 +243,6 @@ static const struct io_ops uring_ops = {
     .has_sockets = true,
     .close = uring_close,
     .poll = uring_poll,
-    .poll_many = uring_poll_many,
     .dispatch = uring_dispatch,
     .trim = uring_trim,
     .wake = uring_wake,

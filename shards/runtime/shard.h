@@ -12,6 +12,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/shard_set.h"
+#include "core/base/time_units.h"
 #include "core/exec/exec.h"
 #include "core/io/io.h"
 #include "net/conn.h"
@@ -25,7 +26,6 @@
 #include "shards/runtime/shard_conn.h"
 #include "shards/runtime/task.h"
 #include "shards/runtime/turn.h"
-#include "shards/runtime/wake_coalescing.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -127,10 +127,9 @@ struct shard {
     /* cycles_now() at the end of the last command, or at the start of a window or message. The next command is timed
      * from here, so each needs only one clock read. */
     uint64_t ticks;
-    uint64_t iteration;      /* the number of the current event loop iteration */
-    int64_t next_tick_ns;    /* when cron_run is due, by io_now_ns; a visitor may lower it (cron.h) */
-    int64_t next_removal_ns; /* next active_expire_run; at most next_tick_ns */
-    struct wake_coalescing coalesce;
+    uint64_t iteration;        /* the number of the current event loop iteration */
+    int64_t next_tick_ns;      /* when cron_run is due, by io_now_ns; a visitor may lower it (cron.h) */
+    int64_t next_removal_ns;   /* next active_expire_run; at most next_tick_ns */
     bool has_spun_for_replies; /* the spin found no replies, so the shard may sleep */
     bool is_cron_paused;       /* DEBUG PAUSE-CRON 1 */
     bool is_trimming_off;      /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */

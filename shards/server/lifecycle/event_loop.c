@@ -171,21 +171,6 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     return MIN_OF(at_ns - now_ns, EVENT_LOOP_SLEEP_NS_MAX);
 }
 
-/* Plans wake coalescing (wake_coalescing.h) for the next period. It is off with the AOF, whose threads also cause run
- * queue delay, and whose completions must not wait. */
-static void event_loop_plan_coalescing(struct shard *shard) {
-    const struct config *config = shard->engine.config;
-    struct conn_host *host = &shard->host;
-    struct wake_coalescing_sample now = {
-        .at_ns = io_now_ns(shard->io), .reads = host->reads, .senders = host->senders};
-    if (config_basalt(config)->wake_coalescing && config_basalt(config)->visiting && shard->aof == NULL &&
-        io_can_poll_many(shard->io) && wake_coalescing_is_busy(&shard->coalesce, &now))
-        now.run_delay_ns = cpu_run_delay_ns();
-    wake_coalescing_plan(&shard->coalesce, &now);
-    host->period++;
-    host->senders = 0;
-}
-
 /* Step 1. If nothing is due, releases the baton and sleeps. */
 static void event_loop_poll(struct shard *shard, bool may_sleep) {
     bool is_busy = !may_sleep || event_loop_is_busy(shard) ||
@@ -198,9 +183,6 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
         return;
     }
     int64_t wait_ns = event_loop_wait_ns(shard);
-    bool may_coalesce =
-        shard->coalesce.events != 0 && shard->outbox.outstanding == 0 && wait_ns >= WAKE_COALESCING_NS;
-    shard->engine.counters[COUNTER_coalesced_wakes] += may_coalesce;
     repl_round_assert_reported(shard);
     if (sequencer_release_baton(&shard->sequencer, &shard->baton) &&
         baton_try_take(&shard->baton, BATON_OWNER)) {
@@ -208,12 +190,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
         return;
     }
     YIELD_SLEEP();
-    if (may_coalesce) {
-        unsigned events = io_poll_many(shard->io, WAKE_COALESCING_NS, shard->coalesce.events);
-        wake_coalescing_note(&shard->coalesce, events, io_now_ns(shard->io));
-    } else {
-        io_poll(shard->io, MAX_OF(wait_ns, 0));
-    }
+    io_poll(shard->io, MAX_OF(wait_ns, 0));
     busy_loop_take_baton(shard);
     cron_assert_planned(shard);
     repl_round_assert_reported(shard);
@@ -322,8 +299,6 @@ static void event_loop_run_background(struct shard *shard) {
         cron_run(shard);
     else if (io_now_ns(shard->io) >= shard->next_removal_ns)
         locked_expiry_run(shard);
-    if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
-        event_loop_plan_coalescing(shard);
     search_indexing_run(shard);
     memory_limits_run(shard);
     if (shard->index == 0 && shard->server->gossip)

@@ -98,10 +98,7 @@ static void submit(enum io_file_kind kind, int fd, unsigned slot, uint64_t block
 static void drain(void) {
     for (unsigned i = 0; t.pending > 0; i++) {
         cr_assert(!t.sim || i == 0 || io_sim_step(t.sim));
-        if (io_can_poll_many(t.io) && i % 2 == 0)
-            io_poll_many(t.io, -1, 16);
-        else
-            io_poll(t.io, -1);
+        io_poll(t.io, -1);
         io_dispatch(t.io);
     }
     cr_assert_eq(io_file_busy_ns(t.io, IO_QUEUE_DIRECT), 0);
