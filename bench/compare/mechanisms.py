@@ -133,7 +133,7 @@ MECHANISMS = {
                        modelled(f"--shards 64 --pipeline 1 --operations 10000 --command 'MULTI ; INCR hot ; {SET} ; EXEC'")),
     "predicted_names": ("modelled ns per script with an undeclared key, 16 shards, no pipeline",
                         modelled(f'--shards 16 --pipeline 1 --operations 10000 --command "{UNDECLARED}"')),
-    "sparse_rounds": ("CPU µs per SET with a replica, 64 shards, 1 x 1", timed(SET, shards=64, has_replica=True, connections=1, pipeline=1)),
+    "sparse_rounds": ("CPU µs per SET and WAIT, 64 shards, 1 x 1", timed(f"{SET} ; WAIT 1 0", shards=64, has_replica=True, connections=1, pipeline=1)),
     "commit_journal": ("median µs per SET, `appendfsync always`, 64 shards, 256 x 1",
                        timed(SET, keys=10000, shards=64, persistence="always", figure="p50_us", connections=256, pipeline=1)),
     "lanes": ("modelled ns per SET, 64 shards", modelled("--shards 64")),
