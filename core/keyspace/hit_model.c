@@ -21,10 +21,9 @@
 #include <string.h>
 
 enum {
-    AGE_UNIT = 4,      /* ticks in the first age range */
-    BURST_TICKS = 2,   /* accesses closer than this count as one use */
-    SPARED_TICKS = 12, /* see hit_model_eviction_score */
-    SPARED_SCORES = SPARED_TICKS * HIT_MODEL_USES,
+    AGE_UNIT = 4,    /* ticks in the first age range */
+    BURST_TICKS = 2, /* accesses closer than this count as one use */
+    SPARED_SCORES = HIT_MODEL_SPARED_TICKS * HIT_MODEL_USES,
     /* A key lent to another shard may have been accessed there, by a clock that is ahead. */
     SKEW_TICKS = 1024,
     MEMORY_TICKS = 1024,      /* time constant of the decay */
@@ -97,7 +96,7 @@ uint32_t hit_model_score(struct hit_model *model, uint32_t state, uint32_t clock
 
 uint32_t hit_model_eviction_score(struct hit_model *model, uint32_t state, uint32_t clock) {
     uint32_t age = hit_model_age(state, clock), uses = hit_model_uses(state);
-    if (age < SPARED_TICKS)
+    if (age < HIT_MODEL_SPARED_TICKS)
         return (age + 1) * HIT_MODEL_USES - 1 - uses;
     uint32_t score = tables_of(model)->scores[uses][range_of(age)];
     return MAX_OF(score, SPARED_SCORES);

@@ -21,6 +21,7 @@
 
 enum {
     HIT_MODEL_TICKS_PER_FILL = 256,
+    HIT_MODEL_SPARED_TICKS = 12, /* see hit_model_eviction_score */
     HIT_MODEL_CLOCK_BITS = 20,
     HIT_MODEL_USES = 8,
     HIT_MODEL_AGES = 28, /* two ranges per power of two */

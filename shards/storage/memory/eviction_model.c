@@ -34,9 +34,10 @@ enum {
     MODEL_FRACTION_BITS = 24, /* the shared clock is a fixed-point number of ticks */
     MODEL_EXPOSE_TICKS = 2,   /* between two samplings of a shard's keys */
     MODEL_RANK_TICKS = 16,    /* between two computations of a shard's scores */
-    MODEL_RESTART_TICKS = 4,  /* the age of a replayed key; enough for its next access to count as a use */
     MODEL_MARK_MS = 1000,     /* the least time between two marks of a clock that advances by itself */
     MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
+    /* The age of a replayed key. Any younger, all of them would be spared before the hot keys of the AOF's base. */
+    MODEL_RESTART_TICKS = HIT_MODEL_SPARED_TICKS,
 };
 
 /* Adds this shard's created and evicted bytes to the shared clock, if they exceed its slack. Returns the clock. */

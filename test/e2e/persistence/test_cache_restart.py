@@ -87,8 +87,10 @@ def test_a_planned_restart_with_the_aof_keeps_the_hot_keys(new_server, shards, s
 
 @pytest.mark.parametrize("shards", [1, 4])
 def test_a_crash_keeps_the_keys_that_were_hot_at_the_last_rewrite(new_server, shards):
-    """The AOF ends with the evictions of the keys of its base, which must not count as hits."""
+    """The AOF ends with the evictions of the keys of its base, which must not count as hits. Nor must its later keys
+    count as just used."""
     server, client = full_cache(new_server, shards)
+    write(client, "younger", 200)
     client("BGREWRITEAOF")
     wait_until(lambda: info(client, "aof_rewrite_in_progress") == "0")
     serve_traffic(client, "later", SMALL_KEYS * 3 // 2)
