@@ -501,7 +501,7 @@ def test_a_flood_gives_back_the_flash_of_other_databases(new_server, flash_dir, 
     write_noise(flooder, 5500)
     assert dbstats(other)[flooded]["evicted_keys"] > 0
     jobs = write_noise(queue, 550)
-    assert len(jobs) == 550 and dbstats(other)[QUEUE]["flash_bytes"] > MIB
+    assert len(jobs) == 550 and wait_until_within(other, QUEUE)["flash_bytes"] > MIB
     write_noise(flooder, 2500, "more")
     assert has_all(neighbour, kept) and has_all(queue, jobs)
 
