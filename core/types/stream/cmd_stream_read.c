@@ -480,7 +480,7 @@ static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
  * returns the entries that were added in the meantime. */
 static void block_on_streams(struct exec *x, const struct read_args *args, const struct read_from *froms) {
     struct bytes *argv = NULL;
-    char(*texts)[STREAM_ID_TEXT_MAX] = NULL;
+    char (*texts)[STREAM_ID_TEXT_MAX] = NULL;
     struct exec_block how = {.first_key = args->first_key,
                              .key_count = args->streams,
                              .timeout_ms = args->timeout_ms,

@@ -62,7 +62,6 @@ static struct heap *node_heap(const struct node *node, unsigned shard) {
     struct heap **heap = &heaps[node->port == NODE_PORT ? 0 : node->port == NODE_REPLICA_PORT ? 1 : 2][shard];
     if (!*heap)
         *heap = heap_new();
-    heap_set_cache(*heap, NULL);
     heap_count(*heap, -heap_counted_bytes(*heap));
     return *heap;
 }
