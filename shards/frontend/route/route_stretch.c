@@ -394,7 +394,8 @@ ATTR_NOINLINE static bool stretch_waits_ahead(struct shard *shard, struct conn *
 }
 
 /* A script that becomes slow while a pipeline is being routed is not waited for, as if it had become so just after. An
- * ordered command may always wait, because no data follows it outside a stretch. */
+ * ordered command may always wait, because no data follows it outside a stretch. A command that runs in a solo does not
+ * wait ahead, or it would miss that solo each time. */
 bool route_stretch_waits_for_server(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                                     const struct request *request, bool is_busy) {
     const struct command *command = parsed->command;
@@ -406,7 +407,8 @@ bool route_stretch_waits_for_server(struct shard *shard, struct conn *conn, cons
         return true;
     if (!route_wait_would_interrupt(conn, parsed) || state->route.has_seen_ahead ||
         LIKELY(gate_is_open(shard) && !script_wait_is_possible(shard)) || is_busy || state->solo != NULL ||
-        !stretch_may_begin_at(command) || multi_should_queue(conn, command))
+        solo_exempts(shard, conn, parsed) || !stretch_may_begin_at(command) ||
+        multi_should_queue(conn, command))
         return false;
     state->route.has_seen_ahead = !stretch_waits_ahead(shard, conn, parsed);
     return !state->route.has_seen_ahead;

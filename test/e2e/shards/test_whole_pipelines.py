@@ -336,6 +336,12 @@ def test_the_message_of_a_function_follows_the_events_of_its_pipeline(new_server
     assert [subscriber.reply()[-1] for _ in range(2)] == [b"incrby", b"message"]
 
 
+def test_a_pipeline_of_keyspace_subscriptions_takes_one_solo(new_server):
+    _, client, subscriber = start(new_server, {"notify-keyspace-events": "K$"})
+    replies = subscriber.pipeline(("SUBSCRIBE", "__keyspace@0__:a"), ("PSUBSCRIBE", "__keyevent@*"), ("SUBSCRIBE", "channel"))
+    assert [reply[-1] for reply in replies] == [1, 2, 3] and counts(client) == (0, 1)
+
+
 def test_no_write_of_the_primary_gets_into_a_solo(new_server):
     server, writer, _ = start(new_server, {"repl-diskless-sync-delay": 0})
     reader = new_server(shards=SHARDS, args=NOTHING_IS_SLOW | {"replicaof": ["127.0.0.1", server.port]}).client()
