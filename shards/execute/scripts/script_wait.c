@@ -88,7 +88,8 @@ static int64_t find_awaited_ms(const struct shard *shard, const struct shard_set
 }
 
 /* Suspends a PING while there is a delay (health.h), and returns true if it did. The PING waits only for the oldest
- * delay to end. Overlapping delays on several shards are just load, and must not make the server look dead. */
+ * delay to end. Overlapping delays on several shards are just load, and must not make the server look dead. The
+ * horizon stays, or the PING and another command of its pipeline could take turns at waiting for ever. */
 static bool postpone_ping(struct shard *shard, struct conn *conn) {
     struct script_wait *wait = &shard->scripting->wait;
     int64_t since_ms = health_delay_since_ms(shard->server);
@@ -96,7 +97,7 @@ static bool postpone_ping(struct shard *shard, struct conn *conn) {
         return false;
     if (wait->delay_ms == 0)
         wait->delay_ms = since_ms;
-    conn->activity.last_ms = shard->host.now_ms;
+    conn->activity.last_ms = wait->horizon_ms != 0 ? wait->horizon_ms : shard->host.now_ms;
     conn_suspend(conn, SUSPEND_SCRIPT);
     return true;
 }

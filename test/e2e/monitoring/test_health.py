@@ -13,7 +13,7 @@ from support.failpoints import failpoint_program
 from support.metrics import get, scrape, start_with_metrics
 from support.placement import client_on, keys_of
 from support.rdb_bytes import crc64
-from support.resp import info_dict
+from support.resp import encode, info_dict
 from support.sentinel import Deployment, Node
 from support.wait import wait_for_info, wait_until
 
@@ -123,9 +123,12 @@ def test_ping_waits_for_the_disk_under_always(new_server):
 def test_ping_does_not_wait_for_a_script_that_starts_meanwhile(new_server):
     """Redis 8.8 also answers between two slow operations. Those that overlap on several shards are only load."""
     server, (admin, _, probe, runner) = start_slow_write(new_server, "delay=2000")
+    pipeliner, (free,), (slow,) = client_on(server, 2), keys_of(2, 4), keys_of(3, 4)
+    pipeliner.send_raw(encode("GET", free) + encode("PING") + encode("MGET", free, slow))
     send_and_confirm(admin, probe, "PING")
-    runner.send("EVAL_RO", LOOP, 1, *keys_of(3, 4))
+    runner.send("EVAL_RO", LOOP, 1, slow)
     assert probe.reply() == "PONG"
+    assert [pipeliner.reply() for _ in range(2)] == [None, "PONG"]
     server.kill()
 
 
