@@ -213,7 +213,8 @@ static void wake_plan_add_all(struct wake_plan *plan, const struct server *serve
     }
 }
 
-/* Which of a command's keys may get elements. */
+/* Which of a command's keys may get elements. The old name of a renamed stream counts, because its XREADGROUP clients
+ * must get their error before the new name can serve them. */
 enum wake_fills { WAKE_FILLS_NONE, WAKE_FILLS_FIRST, WAKE_FILLS_LATER, WAKE_FILLS_ANY, WAKE_FILLS_DATABASES };
 
 static enum wake_fills wake_fills_of(const struct command *command) {
@@ -232,7 +233,7 @@ static enum wake_fills wake_fills_of(const struct command *command) {
         [COMMAND_RPOPLPUSH] = WAKE_FILLS_LATER,   [COMMAND_BRPOPLPUSH] = WAKE_FILLS_LATER,
         [COMMAND_ZMOVE] = WAKE_FILLS_LATER,       [COMMAND_BZMOVE] = WAKE_FILLS_LATER,
         [COMMAND_ZMOVEMEMBER] = WAKE_FILLS_LATER, [COMMAND_SORT] = WAKE_FILLS_LATER,
-        [COMMAND_RENAME] = WAKE_FILLS_LATER,      [COMMAND_RENAMENX] = WAKE_FILLS_LATER,
+        [COMMAND_RENAME] = WAKE_FILLS_ANY,        [COMMAND_RENAMENX] = WAKE_FILLS_ANY,
         [COMMAND_GEORADIUS] = WAKE_FILLS_LATER,   [COMMAND_GEORADIUSBYMEMBER] = WAKE_FILLS_LATER,
         [COMMAND_COPY] = WAKE_FILLS_LATER,        [COMMAND_EVAL] = WAKE_FILLS_ANY,
         [COMMAND_EVALSHA] = WAKE_FILLS_ANY,       [COMMAND_FCALL] = WAKE_FILLS_ANY,

@@ -23,6 +23,8 @@ CASES = {
     "group, two streams": (GROUPS, GROUP_READER, "MULTI; XADD @b 1 f v; XADD @a 1 f v; EXEC; XPENDING @a g; XPENDING @b g",
                            "1 1-0 1-0 one 1; 1 1-0 1-0 one 1; a 1-0 f v b 1-0 f v"),
     "group, stream replaced": (GROUPS, GROUP_READER, "DEL @b; XGROUP CREATE @b g $ MKSTREAM", "OK; NOGROUP"),
+    "group, stream renamed": (GROUPS, GROUP_READER, "RENAME @a @b; XADD @b 1 f v", "1-0; NOGROUP"),
+    "group, stream renamed away": (GROUPS, GROUP_READER, "RENAME @a @c; XADD @b 1 f v", "1-0; NOGROUP"),
     "group that claims": (GROUPS, GROUP_READER.replace("BLOCK", "CLAIM 99999 BLOCK"), "XADD @b 1 f v; XPENDING @b g",
                           "1 1-0 1-0 one 1; b 1-0 f v 0 0"),
     "move": ("PING", MOVE, "RPUSH @a x; LPOP @a; LRANGE @b 0 -1", "None; x; x"),
