@@ -28,7 +28,7 @@
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/request/waiting/intake.h"
+#include "shards/request/waiting/intake_debt.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
@@ -320,6 +320,16 @@ bool solo_postpone_change(struct shard *shard, struct conn *conn, const struct c
     if (shard->solos->shared_count == 0)
         (void)solo_ask(shard, conn, true);
     solo_suspend(conn);
+    return true;
+}
+
+bool solo_postpone_leaving(const struct shard *shard, struct conn *conn) {
+    if (!solo_has_work(shard) || !solo_first_part(shard)->is_granted || !conn_is_subscribed(conn) ||
+        conn->is_blocked || conn_is_closing(conn) || busy_is_any(shard->server))
+        return false;
+    conn_suspend(conn, SUSPEND_SOLO);
+    conn->is_blocked = true;
+    intake_debt_note_leaving(conn);
     return true;
 }
 

@@ -50,6 +50,10 @@ bool solo_exempts(const struct shard *shard, const struct conn *conn, const stru
 /* Returns true after suspending the connection, if its admitted command would change event topics and must wait. */
 bool solo_postpone_change(struct shard *shard, struct conn *conn, const struct conn_request *parsed);
 
+/* Call when a connection is finished. If it has subscriptions while a solo runs, returns true after suspending it, and
+ * it leaves after the solo. Any holder of the baton may call this. */
+bool solo_postpone_leaving(const struct shard *shard, struct conn *conn);
+
 /* False if solo_run need not be called. */
 static inline bool solo_has_work(const struct shard *shard) {
     return UNLIKELY(!link_is_empty(&shard->solos->parts));

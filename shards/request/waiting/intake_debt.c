@@ -240,6 +240,11 @@ void intake_debt_await_replies(struct conn *conn) {
         shard_conn_of(conn)->intake->awaited_position = conn->order.next;
 }
 
+void intake_debt_note_leaving(struct conn *conn) {
+    intake_debt_note_held(conn);
+    intake_conn_get(conn)->announced_bytes = conn->activity.net_in_bytes + 1;
+}
+
 bool intake_debt_prevents_move(const struct conn *conn) {
     const struct intake_conn *c = shard_conn_of(conn)->intake;
     return c != NULL && debt_is_waiting_in(c, INTAKE_ANNOUNCER);

@@ -53,6 +53,9 @@ void intake_debt_note_held(struct conn *conn);
  * that may be in a blocking command has left: the events and invalidations of its pop precede the reply. */
 void intake_debt_await_replies(struct conn *conn);
 
+/* For a connection whose disconnect has been postponed: that counts as an announcement. Any holder of the baton. */
+void intake_debt_note_leaving(struct conn *conn);
+
 /* True while other shards know of the connection's announcement only by when it is due, which a move would hide. */
 bool intake_debt_prevents_move(const struct conn *conn);
 

@@ -20,6 +20,7 @@
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/prefetch.h"
 #include "shards/frontend/route/route.h"
+#include "shards/frontend/route/solo.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/receipt.h"
@@ -137,7 +138,7 @@ static void server_conn_abandoned(struct conn *conn) {
     blocking_conn_closing(conn);
     if (shard_conn_of(conn)->blocking != NULL)
         intake_debt_await_replies(conn);
-    if (conn_is_finished(conn))
+    if (conn_is_finished(conn) && !solo_postpone_leaving(conn->host->ctx, conn))
         server_conn_stop_pushes(conn);
 }
 

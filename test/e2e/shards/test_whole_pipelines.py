@@ -342,6 +342,19 @@ def test_a_pipeline_of_keyspace_subscriptions_takes_one_solo(new_server):
     assert [reply[-1] for reply in replies] == [1, 2, 3] and counts(client) == (0, 1)
 
 
+def test_a_subscriber_leaves_after_a_solo(new_server):
+    server, client, neighbour = start(new_server, stall.ARGS | {"enable-debug-command": "yes"})
+    subscriber = client_on(server, 3)
+    subscriber("SUBSCRIBE", "channel")
+    count = ("PUBSUB", "NUMSUB", "channel")
+    commands = [count, INCR, ("MULTI",), ("DEBUG", "SLEEP", 0.05), ("EXEC",), count]
+    client.send_raw(b"".join(encode(*command) for command in commands))
+    assert client.reply() == [b"channel", 1]
+    subscriber.close()
+    neighbour.send(*count)
+    assert [client.reply() for _ in commands[1:]][-1] == [b"channel", 1] and neighbour.reply() == [b"channel", 0]
+
+
 def test_no_write_of_the_primary_gets_into_a_solo(new_server):
     server, writer, _ = start(new_server, {"repl-diskless-sync-delay": 0})
     reader = new_server(shards=SHARDS, args=NOTHING_IS_SLOW | {"replicaof": ["127.0.0.1", server.port]}).client()
