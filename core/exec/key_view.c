@@ -386,6 +386,9 @@ ATTR_LINK_INLINE bool key_check_type(struct key_view *kv, enum value_type type) 
 
 void exec_ready(struct key_view *kv) {
     if (kv->lent != NULL) {
+        struct lent_set *set = kv->x->lent;
+        if (!kv->lent->is_ready)
+            kv->lent->ready_rank = set->ready_count != UINT16_MAX ? ++set->ready_count : UINT16_MAX;
         kv->lent->is_ready = true;
         return;
     }

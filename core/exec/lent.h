@@ -52,6 +52,8 @@ struct lent_key {
     struct lent_uses uses;
     bool is_ready;    /* the owner must serve blocked clients once the key is returned */
     bool has_waiters; /* a client is blocked on the key; set only for a request with several commands */
+    /* With is_ready: the set's ready_count when the key became so. */
+    uint16_t ready_rank;
 };
 
 /* A key that has joined a set after its command has begun. */
@@ -78,6 +80,7 @@ struct lent_set {
     const struct hashtable *late_keys; /* of struct lent_late_key, in place of `keys`; may be NULL */
     struct lent_effects *effects;      /* one for each of the owner_count owners */
     unsigned owner_count;
+    uint16_t ready_count; /* the keys that have become ready; saturates at UINT16_MAX */
     /* If non-NULL, nothing is lent: this key is looked up locally and all others appear to be missing. A blocking pop
      * on several shards uses this to try one key on its owner. */
     const struct bytes *only_key;

@@ -77,7 +77,7 @@ static void serve_clients(struct shard *shard, struct txn_serve *txn) {
         part->run.serving_shards = txn->hold != NULL ? &txn->plan.shards : NULL;
         effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
     }
-    wait_queue_serve_together(shard->server, &txn->plan.shards, txn->plan.hashes, txn->plan.count);
+    wait_queue_serve_together(shard->server, &txn->plan.shards);
     for (struct serve_part *part = txn->parts; part < end; part++) {
         mem_use_heap(part->owner->engine.heap);
         effect_reservation_leave(part->owner);

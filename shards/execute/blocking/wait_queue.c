@@ -16,6 +16,7 @@
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
+#include "shards/request/commit/effect_log.h"
 #include "shards/runtime/server.h"
 
 void wait_queue_init(struct wait_queue *queue) {
@@ -137,7 +138,9 @@ void wait_queue__mark_ready(struct shard *shard, struct wait_queue_key *key) {
         link_push_back(queue->group != NULL ? &queue->group->ready : &queue->ready, &key->ready);
 }
 
-static void note_event(struct shard *shard, struct wait_queue_key *key) {
+static void note_event(struct shard *shard, struct wait_queue_key *key, uint16_t rank) {
+    if (!link_is_linked(&key->ready))
+        key->rank = rank;
     key->events++;
     wait_queue__mark_ready(shard, key);
 }
@@ -146,7 +149,13 @@ void wait_queue_note_ready(void *ctx, int db, struct bytes name, uint64_t hash) 
     struct shard *shard = ctx;
     struct wait_queue_key *key = find_key(shard->wait_queue, db, name, hash);
     if (key)
-        note_event(shard, key);
+        note_event(shard, key, effect_log_step(shard));
+}
+
+void wait_queue_note_returned(struct shard *shard, const struct lent_key *lent) {
+    struct wait_queue_key *key = find_key(shard->wait_queue, lent->db, lent->key, lent->hash);
+    if (key)
+        note_event(shard, key, lent->ready_rank);
 }
 
 bool wait_queue_has_key(struct wait_queue *queue, int db, struct bytes name, uint64_t hash) {
@@ -158,13 +167,13 @@ void wait_queue_note_replaced(struct shard *shard, int db) {
     if (head == NULL)
         return;
     LINK_FOR_EACH (struct wait_queue_key, key, head, in_db)
-        note_event(shard, key);
+        note_event(shard, key, 0);
 }
 
 void wait_queue_check_retries(struct shard *shard) {
     LINK_FOR_EACH (const struct blocked_client_part, part, &shard->wait_queue->timed_retries, timed) {
         for (unsigned i = 0; part->client->retry_at_ms <= shard->engine.now_ms && i < part->entry_count; i++)
-            note_event(shard, part->entries[i].key);
+            note_event(shard, part->entries[i].key, 0);
     }
 }
 

@@ -27,6 +27,7 @@
 #include "core/ds/link_groups.h"
 #include "shards/execute/blocking/blocked_client.h"
 
+struct lent_key;
 struct server;
 struct shard;
 
@@ -67,6 +68,9 @@ static inline struct blocked_client *wait_queue_take_newly_blocked(struct wait_q
 /* engine_ops.on_ready: marks the key ready if a client is blocked on it. `ctx` is the shard. */
 void wait_queue_note_ready(void *ctx, int db, struct bytes key, uint64_t hash);
 
+/* The same for a key that has become ready while it was lent. */
+void wait_queue_note_returned(struct shard *shard, const struct lent_key *lent);
+
 /* True if a client is blocked on the key. */
 bool wait_queue_has_key(struct wait_queue *queue, int db, struct bytes name, uint64_t hash);
 
@@ -91,11 +95,10 @@ void wait_queue_serve(struct shard *shard);
 /* Like wait_queue_serve, if the cause is a request. */
 void wait_queue_serve_after(struct shard *shard, const struct request *cause);
 
-/* Serves the ready and the pending keys of several shards, first those that have one of the `hashes`, in that order.
- * The caller holds their shard locks and batons, and has entered a reservation for writing on each. May select the heap
- * of any of them. */
-void wait_queue_serve_together(const struct server *server, const struct shard_set *shards,
-                               const uint64_t *hashes, unsigned hash_count);
+/* Serves the ready and the pending keys of several shards, in the order in which they became ready. The caller holds
+ * their shard locks and batons, and has entered a reservation for writing on each. May select the heap of any of
+ * them. */
+void wait_queue_serve_together(const struct server *server, const struct shard_set *shards);
 
 /* True if the running request has made keys ready whose clients only a serving transaction could serve at its place,
  * and none may follow it. For an attempt, whose coordinator did not know all its keys. */

@@ -16,6 +16,7 @@ struct wait_queue_key {
     unsigned nokey_count;  /* entries that are also woken when the key is deleted */
     unsigned shared_count; /* entries of clients with several keys */
     unsigned move_count;   /* entries that need more keys of this shard to be served, as BLMOVE does */
+    uint16_t rank;         /* orders the keys that one request has made ready, also across shards */
     bool is_pending;       /* `ready` is in wait_queue.pending */
     bool is_busy;          /* serve_key is walking the queue */
     struct link entries;   /* struct wait_queue_entry, oldest first */

@@ -312,18 +312,26 @@ static void join_group(struct wait_queue *queue, struct wait_queue_group *group)
         wait_queue__mark_ready(key->owner, key);
 }
 
-static void move_to_front(struct link *keys, uint64_t hash) {
-    LINK_FOR_EACH_SAFE (struct wait_queue_key, key, keys, ready) {
-        if (key->hash != hash)
-            continue;
-        link_remove(&key->ready);
-        link_push_front(keys, &key->ready);
+/* A stable sort, in one pass for each bit that some rank has. */
+static void sort_by_rank(struct link *keys) {
+    unsigned bits = 0;
+    LINK_FOR_EACH (const struct wait_queue_key, key, keys, ready)
+        bits |= key->rank;
+    for (; bits != 0; bits &= bits - 1) {
+        struct link later;
+        link_init_head(&later);
+        LINK_FOR_EACH_SAFE (struct wait_queue_key, key, keys, ready) {
+            if (!(key->rank & bits & -bits))
+                continue;
+            link_remove(&key->ready);
+            link_push_back(&later, &key->ready);
+        }
+        link_move_all(keys, &later);
     }
 }
 
 /* Redis serves keys in the order in which they became ready, which decides between clients that share some of them. */
-void wait_queue_serve_together(const struct server *server, const struct shard_set *shards,
-                               const uint64_t *hashes, unsigned hash_count) {
+void wait_queue_serve_together(const struct server *server, const struct shard_set *shards) {
     if (UNLIKELY(gate_is_loading(server)))
         return;
     struct wait_queue_group group = {};
@@ -332,8 +340,7 @@ void wait_queue_serve_together(const struct server *server, const struct shard_s
         group.engines[i] = &server->shards[i]->engine;
         join_group(server->shards[i]->wait_queue, &group);
     }
-    for (unsigned i = hash_count; i-- > 0;)
-        move_to_front(&group.ready, hashes[i]);
+    sort_by_rank(&group.ready);
     LINK_POP_EACH (struct wait_queue_key, key, &group.ready, ready) {
         mem_use_heap(key->owner->engine.heap);
         serve_key(key);

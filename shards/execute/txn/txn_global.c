@@ -355,7 +355,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         txn->parts[i].run.is_waker_pipelined = txn->request.flags & REQUEST_IS_PIPELINED;
     }
     if (is_done && request_may_write(&txn->request)) /* I4 */
-        wait_queue_serve_together(server, &all, NULL, 0);
+        wait_queue_serve_together(server, &all);
     for (unsigned i = 0; i < txn->part_count; i++)
         txn_global_serve_blocked(txn->parts[i].owner);
     for (unsigned i = 0; i < txn->part_count; i++)

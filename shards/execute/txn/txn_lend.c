@@ -554,7 +554,7 @@ static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
     for (unsigned i = 0; i < lend->key_count; i++) {
         const struct lent_key *key = &lend->keys[i];
         if (key->is_ready)
-            wait_queue_note_ready(shard, key->db, key->key, key->hash);
+            wait_queue_note_returned(shard, key);
     }
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;

@@ -62,6 +62,10 @@ static inline void effect_log_set_step(struct shard *shard, uint16_t step) {
     shard->repl_log->record.step = step;
 }
 
+static inline uint16_t effect_log_step(const struct shard *shard) {
+    return shard->repl_log->record.step;
+}
+
 /* ---- rolling back ---- */
 
 /* The size of the effects at the current place. The place must not change before the rollback. */
