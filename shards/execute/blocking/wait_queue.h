@@ -68,7 +68,7 @@ static inline struct blocked_client *wait_queue_take_newly_blocked(struct wait_q
 /* engine_ops.on_ready: marks the key ready if a client is blocked on it. `ctx` is the shard. */
 void wait_queue_note_ready(void *ctx, int db, struct bytes key, uint64_t hash);
 
-/* The same for a key that has become ready while it was lent. */
+/* Like wait_queue_note_ready, for a key that has become ready while it was lent. */
 void wait_queue_note_returned(struct shard *shard, const struct lent_key *lent);
 
 /* True if a client is blocked on the key. */
