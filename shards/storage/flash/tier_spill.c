@@ -294,34 +294,29 @@ void tier_spill__drop_recall(struct tier *tier) {
     buf_deinit(&tier->spill.recalled_name);
 }
 
-/* Takes space from the borrower. If it must keep some keys, those may have all of its space. So it then loses no key
- * that is in RAM, nor while it has room there. After SPILL_REFUSED_MAX of those in a row it is not asked until the next
- * tick. */
+/* Takes space from the borrower: one of its values returns to RAM, or else that key is evicted. Keys that it must keep
+ * may have all of its space. So after SPILL_REFUSED_MAX searches in vain it is not asked until the next tick. */
 static unsigned spill_recall(struct tier *tier, struct eviction *borrower) {
     struct evict_source keys = eviction_victim_source(borrower);
-    struct ranking_choice best = ranking_peek(borrower, &keys);
-    const struct entry *e = best.victim.entry;
-    size_t cold_bytes = e != NULL ? keyspace_tier_cold_bytes(&tier->cold.keyspace, e) : 0;
-    if (e != NULL && cold_bytes == 0 && (!spill_may_drop_any(borrower) || eviction_has_spare_ram(borrower))) {
-        evict_pool_pop(best.pool, keys.rules);
+    struct evict_victim victim = ranking_pop_stored(borrower, &keys);
+    if (victim.entry == NULL) {
         borrower->store.spared_count++;
         tier->spill.has_given_up = true;
         return 1;
     }
     borrower->store.spared_count = 0;
-    if (cold_bytes != 0 && eviction_fits(borrower, cold_bytes)) {
-        tier->spill.recalled = best.victim;
-        buf_put_bytes(&tier->spill.recalled_name, entry_key(e));
-        tier->spill.recall = tier_read__new(tier, entry_location(e));
+    if (eviction_fits(borrower, keyspace_tier_cold_bytes(&tier->cold.keyspace, victim.entry))) {
+        tier->spill.recalled = victim;
+        buf_put_bytes(&tier->spill.recalled_name, entry_key(victim.entry));
+        tier->spill.recall = tier_read__new(tier, entry_location(victim.entry));
         tier_read__start(tier->spill.recall, TIER_QUEUE_LARGE, spill_end_recall, NULL);
-        evict_pool_pop(best.pool, keys.rules);
         return 1;
     }
-    unsigned work = eviction_victim_evict(borrower, 1, UINT64_MAX);
+    if (!eviction_victim_try_evict(tier->shard, &victim))
+        return 0;
     ranking_publish(borrower);
-    if (work != 0)
-        tier__note_progress(tier);
-    return work;
+    tier__note_progress(tier);
+    return 1;
 }
 
 static unsigned store_move(struct eviction *limit, const struct evict_victim *victim) {

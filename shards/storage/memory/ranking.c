@@ -438,6 +438,29 @@ struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict
     return best;
 }
 
+static bool search_is_stored(const struct search *search, const struct entry *e) {
+    return keyspace_tier_cold_bytes(&search->engine->tier->keyspace, e) != 0;
+}
+
+static uint64_t search_rank_stored(const struct evict_source *source, int db, const struct entry *e) {
+    return 1 + (search_is_stored((const struct search *)source, e) ? search_rank(source, db, e) : 0);
+}
+
+struct evict_victim ranking_pop_stored(struct eviction *eviction, const struct evict_source *keys) {
+    struct search search = {.source = *keys,
+                            .eviction = eviction,
+                            .engine = &eviction->shard->engine,
+                            .shortage = SHORT_OF_STORE};
+    search.source.score = search_rank_stored;
+    struct ranking_choice best = {0};
+    search_compare(&search, KEYSPACE_PLAIN, &best);
+    search_compare(&search, KEYSPACE_COLD, &best);
+    if (best.victim.entry == NULL)
+        return best.victim;
+    evict_pool_pop(best.pool, keys->rules);
+    return search_is_stored(&search, best.victim.entry) ? best.victim : (struct evict_victim){0};
+}
+
 unsigned ranking_take_step(struct eviction *eviction, const struct ranking_choice *choice) {
     struct ranking *ranking = eviction->ranking;
     if (choice->step == RANKING_MOVE)

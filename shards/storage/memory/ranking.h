@@ -112,6 +112,9 @@ bool ranking_must_keep_keys(struct eviction *eviction, const struct evict_source
 /* Returns the shard's entry with the highest rank. To take its step, the caller pops it from its pool. */
 struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict_source *keys);
 
+/* Takes the best of the `keys` whose values are in the store. The entry is NULL if the samples have none. */
+struct evict_victim ranking_pop_stored(struct eviction *eviction, const struct evict_source *keys);
+
 /* How full the fullest limited database of `engine` that has compressible values is, as a fraction of its limit and
  * judged by this shard's part. At most 1 if none is above its limit. */
 double ranking_compressible_fill(const struct engine *engine);

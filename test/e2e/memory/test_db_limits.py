@@ -529,12 +529,15 @@ def test_a_borrower_loses_no_key_that_frees_no_flash(new_server, flash_dir):
     assert dbstats(other)[0]["evicted_keys"] > 0 and cache("DBSIZE") == 2300
 
 
-def test_a_borrower_with_free_ram_gives_back_flash_without_losing_keys(new_server, flash_dir):
-    """With its new limit, the cache still has more than its share. The others need about 1 MB of that."""
-    _, other, cache, _ = start_with_flash(new_server, flash_dir)
+@pytest.mark.parametrize("compression", ["no", "yes"])
+def test_a_borrower_with_free_ram_gives_back_flash_without_losing_keys(new_server, flash_dir, compression):
+    """With its new limit, the cache still has more than its share. The others need about 1 MB of that.
+    Its fresh values, which could be compressed, give back no space."""
+    _, other, cache, _ = start_with_flash(new_server, flash_dir, compression_enabled=compression)
     pages = write_noise(cache, 2100)
     wait_until_within(cache, CACHE)
     assert other("CONFIG", "SET", "db-maxmemory", f"{CACHE} 3mb allkeys-auto {QUEUE} 0 noeviction") == "OK"
+    pages |= write_noise(cache, 150, "fresh")
     before = dbstats(other)[CACHE]["flash_bytes"]
     assert other("CONFIG", "SET", "maxmemory-policy", "noeviction") == "OK" and len(write_noise(other, 3300)) == 3300
     assert dbstats(other)[CACHE]["flash_bytes"] < before and stat(other, "evicted_keys") == 0 and has_all(cache, pages)
