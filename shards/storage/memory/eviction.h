@@ -38,6 +38,7 @@ struct eviction {
     struct eviction_shared *shared;
     struct evict_rules *rules; /* the policy; borrowed from the shard's engine */
     int db;                    /* or EVICTION_SERVER */
+    unsigned best_shard;       /* the last result of eviction_victim_choose */
     uint64_t limit_bytes;      /* as of the last eviction_configure; 0: none */
     int64_t published_bytes;   /* this shard's part of shared->used_bytes */
     int64_t seen_bytes;        /* the total as last read */
@@ -54,13 +55,12 @@ struct eviction {
     uint64_t ceiling_bytes; /* how far the ceiling is above the limit (memory_policy.h) */
     bool is_unchanged; /* for maxmemory: since it was last reviewed, only limited databases have changed */
     bool is_new;       /* no tick has come since the database got its limit, so the total may be incomplete */
-    uint64_t total_at_tick;   /* the published total at the last tick */
     bool is_unblocking;       /* a blocked client is being admitted again; see eviction_must_keep_values */
     bool has_evicted;         /* since the last tick */
-    uint64_t inherited_bytes; /* the lowest total since the limit changed or eviction was last impossible */
     bool is_evictable;        /* counted in shared->evictable_shards */
     bool has_ranked_all;      /* eviction_victim_choose has compared all offers since the last tick */
-    unsigned best_shard;      /* the last result of eviction_victim_choose */
+    uint64_t total_at_tick;   /* the published total at the last tick */
+    uint64_t inherited_bytes; /* the lowest total since the limit changed or eviction was last impossible */
     struct eviction_growth {  /* this shard's usage since its last reclaim run started */
         int64_t start_bytes, last_bytes, largest_step_bytes;
     } growth;
@@ -77,8 +77,8 @@ struct eviction {
         int64_t searched_ms;        /* how long writes have waited for a search since one found a victim */
         size_t loaded_bytes;        /* during a load: the data in RAM, in all of the shard's engines */
         unsigned refused_count;     /* victims in a row that could not move */
-        uint64_t rank_max;          /* a collection evicts the stubs with a higher rank; 0: not known yet */
         unsigned spared_count;      /* victims in a row that would have given back no space */
+        uint64_t rank_max;          /* a collection evicts the stubs with a higher rank; 0: not known yet */
         int64_t refused_live_bytes; /* of the store, at the last such victim */
     } store;
     /* During a global transaction; see I1 of held_usage.c. */
