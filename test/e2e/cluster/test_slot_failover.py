@@ -296,7 +296,8 @@ def test_without_acks_the_source_waits_for_a_replaced_destination(new_server, st
         assert has_no_reply(source.client, writer)
         if claims:
             gate.opened.set()
-            assert (writer.reply(), dest("GET", KEYS[0])) == (f"MOVED {SLOT} {dest.address}", b"1")
+            assert writer.reply() == f"MOVED {SLOT} {dest.address}"
+            wait_until(lambda: dest("GET", KEYS[0]) == b"1")  # its shards may get the new view after the source
     assert claims or writer.reply() == 2
 
 
