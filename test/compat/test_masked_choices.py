@@ -7,8 +7,9 @@ from collections import Counter
 
 import pytest
 
+from support import stall
 from support.resp import info_dict
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 GROUPS, DRAWS = 4, 1200
 ADD = {"set": "SADD k m{0}", "intset": "SADD k {0}", "hash": "HSET k m{0} v", "hash with ttls": "HSETEX k EX 9000 FIELDS 1 m{0} v",
@@ -76,6 +77,22 @@ def test_random_eviction_does_not_favour_a_hash_tag(new_server, policy):
     keys = [f"{group}:{i}" for i in range(1500) for group in ("{tag}", "a", "b", "c")]
     client.pipeline(*(("SET", key, "x" * 2000, "EX", 9000) for key in keys))
     client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) - 6_000_000)
+    wait_until(lambda: client("DBSIZE") < 4000)
+    assert_even(key.split(b":")[0] for key in client("KEYS", "*"))
+
+
+@pytest.mark.own_shards("stalls one of two shards")
+@pytest.mark.not_with("flash", reason="expects eviction, but the tier makes room")
+@pytest.mark.not_with("compress", reason="expects eviction, but its values fit when compressed")
+def test_the_first_shard_to_learn_of_a_limit_does_not_evict_for_all(new_server):
+    server = new_server(shards=2, args={"maxmemory-policy": "allkeys-random"} | stall.ARGS)
+    client = server.client()
+    client.pipeline(*(("SET", f"{{{tag}}}:{i}", "x" * 2000) for i in range(1500) for tag in "abcd"))  # b and c are on shard 0
+    limit = int(info_dict(client("INFO", "memory"))["used_memory"]) - 5_000_000
+    with stall.stalled(server, 1):
+        client.send("CONFIG", "SET", "maxmemory", limit)
+        let_time_pass(0.3, "shard 0 would evict at its next tick")
+    assert client.reply() == "OK"
     wait_until(lambda: client("DBSIZE") < 4000)
     assert_even(key.split(b":")[0] for key in client("KEYS", "*"))
 

@@ -168,16 +168,17 @@ bool eviction_victim_is_spill_offered(const struct eviction *eviction) {
     return false;
 }
 
-/* While evictions are suspended, as in a load, a shard still says whether it has victims. Otherwise the first
- * shard to resume would evict its own keys. It offers the lowest rank of a move, so a reclaim run comes and renews the
- * offer. A run would not visit a shard that says it is waiting. */
+/* Without a limit, or while evictions are suspended as in a load, a shard still says whether it has victims. Otherwise
+ * the first shard to begin would evict its own keys. It offers the lowest rank of a move, so a reclaim run comes and
+ * renews the offer. A run would not visit a shard that says it is waiting. */
 void eviction_victim_offer(struct eviction *eviction) {
     struct evict_source source = eviction_victim_source(eviction);
     uint64_t score = 0;
     if (eviction_is_allowed(eviction))
         score = victim_best_score(eviction, &source);
-    else if (victim_is_ranked(eviction) ? ranking_store(eviction) == NULL || ranking_can_keep_keys(eviction)
-                                        : eviction_has_limit(eviction) && evict_pool_eligible(&source) != 0)
+    else if (victim_is_ranked(eviction)
+                 ? ranking_store(eviction) == NULL || ranking_can_keep_keys(eviction)
+                 : !eviction_is_ignored(eviction->shard) && evict_pool_eligible(&source) != 0)
         score = RANKING_BEFORE_EVICTIONS + 1;
     size_t keys = victim_is_spill(score) ? source.totals->classes[KEYSPACE_MOVABLE].count +
                                                source.totals->classes[KEYSPACE_COMPRESSIBLE].count
