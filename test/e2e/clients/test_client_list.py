@@ -67,7 +67,7 @@ def test_fields_reflect_the_connection_state(server):
     client("CLIENT", "NO-EVICT", "on")
     client("CLIENT", "NO-TOUCH", "on")
     row = rows(client("CLIENT", "LIST", "ID", client("CLIENT", "ID")))[0]
-    assert (row["addr"], row["laddr"]) == (client.address(), f"127.0.0.1:{server.port}")
+    assert (row["addr"], row["laddr"]) == (client.address(), f"127.0.0.1:{client.sock.getpeername()[1]}")
     assert (row["name"], row["lib-name"], row["lib-ver"], row["db"]) == ("me", "lib(x)", "1.2", "3")
     assert (row["flags"], row["cmd"], row["resp"], row["user"]) == ("eT", "client|list", "2", "default")
     assert int(row["tot-cmds"]) == 7
