@@ -78,6 +78,7 @@ static void begin(struct model *t, int shards, uint64_t seed) {
 static void end(struct model *t) {
     for (int i = 0; i < CLIENTS; i++) {
         hashtable_remove(&t->clients[i].home->conns_by_id, &t->clients[i].state.id_node);
+        blocking_conn_gone(&t->clients[i].state.conn);
         link_remove(&t->clients[i].state.conn.output_link);
         buf_deinit(&t->clients[i].state.conn.out);
         reply_order_deinit(&t->clients[i].state.conn.order);
@@ -188,6 +189,7 @@ static void wait_for_keys(struct model *t, struct model_client *c) {
     bool is_one = true;
     for (int k = 1; k < c->key_count; k++)
         is_one &= shard_of_key(t->server, argv[1 + k]) == owner;
+    blocking_note_arrival(c->home, &c->state.conn);
     c->state.conn.in_flight++;
     uint64_t position = reply_order_open(&c->state.conn.order, false);
     r.to = (struct reply_to){
