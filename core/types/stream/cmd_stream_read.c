@@ -505,10 +505,14 @@ static void block_on_streams(struct exec *x, const struct read_args *args, const
     mem_free(texts);
 }
 
-/* False if a blocked command is retried on another stream alone, which is then the only one that has changed. */
+/* The one stream on which a blocked command is retried, or NULL if it has them all. With only one, XREADGROUP fails or
+ * blocks again, because another stream may have gone. */
+static const struct bytes *only_stream(const struct exec *x) {
+    return x->lent != NULL ? x->lent->only_key : NULL;
+}
+
 static bool is_in_reach(const struct exec *x, const struct read_args *args, int i) {
-    const struct bytes *only = x->lent != NULL ? x->lent->only_key : NULL;
-    return only == NULL || bytes_equal(*only, x->argv[args->first_key + i]);
+    return only_stream(x) == NULL || bytes_equal(*only_stream(x), x->argv[args->first_key + i]);
 }
 
 static void read_streams_of(struct exec *x, bool is_group) {
@@ -527,7 +531,7 @@ static void read_streams_of(struct exec *x, bool is_group) {
             ok = exec_spend(x, CMD_STREAM_SEEK_WORK) && read_stream(x, &args, i, &froms[i]);
     }
     for (int i = 0; ok && i < args.streams && is_within_limits(x, &args, &reply); i++) {
-        if (!is_in_reach(x, &args, i))
+        if (is_group ? only_stream(x) != NULL : !is_in_reach(x, &args, i))
             continue;
         if (is_group)
             serve_group(x, &args, i, &froms[i], &reply);

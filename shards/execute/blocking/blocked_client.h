@@ -111,7 +111,7 @@ struct blocked_client {
     bool is_null_array;      /* the reply at the timeout is a null array instead of a null string */
     bool wakes_on_delete;    /* it is also retried when a key is deleted or changes its type (XREADGROUP) */
     bool has_one_key;        /* the command names only one key */
-    bool is_any_key; /* any one of the command's keys can serve it alone: BLPOP and XREAD, but not BLMOVE */
+    bool is_any_key;         /* any one of the command's keys can serve it alone: BLPOP and XREAD */
     const struct blocked_client_ack_ops *ack_ops; /* WAIT and WAITAOF (no keys or parts); else NULL */
     unsigned part_count;
     struct blocked_client_part *parts;

@@ -1,5 +1,5 @@
-/* blocking_conn.h: what is kept for a connection that has used a command that may block, or has woken a client with
- * several keys. It lasts until the connection is gone (blocking_conn_gone). */
+/* blocking_conn.h: what is kept for a connection that has used a command that may block. It lasts until the
+ * connection is gone (blocking_conn_gone). */
 #pragma once
 
 #include "core/base/mem.h"
@@ -15,10 +15,6 @@ struct blocking_conn {
     int64_t
         arrived_ns; /* of the command that may block, and not before the last one ended; goes with the request */
     struct wake_entry *wake_entry; /* the indexed command, or NULL; goes with the request (wake_index.h) */
-
-    /* Coordinator only. */
-    uint64_t wakes_until; /* the reply position after the last write to a source (txn_serve.h) */
-    uint64_t woken_hash;  /* of that source */
 };
 
 /* NULL until the first blocking_conn_get. */

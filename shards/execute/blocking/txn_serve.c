@@ -11,7 +11,6 @@
 #include "shards/execute/blocking/txn_serve.h"
 
 #include "core/base/mem.h"
-#include "shards/execute/blocking/blocking_conn.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/effect_reservation.h"
@@ -198,7 +197,7 @@ static void serve_on_locked(struct shard *shard, struct lock_waiter *waiter) {
 /* True if the write has run already, and has served all its clients. */
 static bool serve_is_done(const struct shard *shard, const struct txn_serve *txn) {
     return txn->part_count == 1 && txn->plan.count == 1 && !wait_queue_has_pending(shard->wait_queue) &&
-           !key_locks_is_locked(&shard->locks, txn->plan.hashes[0]);
+           !key_locks_is_locked(&shard->locks, txn->plan.hash);
 }
 
 /* Reserves the place of a part, and queues it for the shard lock. */
@@ -268,37 +267,68 @@ void txn_serve_begin_here(struct shard *shard, const struct request *cause) {
     key_locks_resume(shard, shard);
 }
 
-/* True if the connection's previous write to a source may not have run yet, and the next one, to another key, could
- * take its client away. */
-static bool serve_may_overtake(const struct conn *conn, const struct wake_plan *plan) {
-    const struct blocking_conn *writer = blocking_conn_find(conn);
-    return writer != NULL && conn->order.head < writer->wakes_until && writer->woken_hash != plan->hashes[0];
+/* ---- following a write ---- */
+
+struct serve_exit {
+    struct callback arrival;
+    struct lock_waiter waiter;
+    uint64_t hash, contests;
+};
+
+static void serve_exit_end(const struct shard *shard, struct serve_exit *exit) {
+    wake_index_leave(shard->server, exit->contests);
+    mem_free(exit);
+}
+
+static void serve_exit_on_locked(struct shard *shard, struct lock_waiter *waiter) {
+    key_locks_leave(&shard->locks, waiter);
+    serve_exit_end(shard, CONTAINER_OF(waiter, struct serve_exit, waiter));
+}
+
+static void serve_exit_on_arrival(struct shard *shard, struct callback *arrival) {
+    struct serve_exit *exit = CONTAINER_OF(arrival, struct serve_exit, arrival);
+    if (!key_locks_is_locked(&shard->locks, exit->hash)) {
+        serve_exit_end(shard, exit);
+        return;
+    }
+    exit->waiter = (struct lock_waiter){.on_ready = serve_exit_on_locked};
+    key_locks_enter(&shard->locks, &exit->waiter, &exit->hash, 1, shard->host.now_ms);
+    key_locks_run_ready(shard, &shard->locks);
 }
 
 /* A write to the source of moves within one shard serves them itself if it can, because only it reads their values
  * ahead (wait_queue_values.h). */
-bool txn_serve_prepare(const struct conn *conn, struct request *r, const struct wake_plan *plan) {
+bool txn_serve_prepare(const struct shard *shard, const struct conn *conn, struct request *r,
+                       struct wake_plan *plan) {
     r->flags &= (uint16_t)~REQUEST_LEAVES_READY;
     if (LIKELY(plan->count == 0) || (r->flags & REQUEST_IS_STREAMED)) /* see wait_queue_serve_before */
         return false;
-    bool is_contested = plan->count > 1 || serve_may_overtake(conn, plan);
-    bool is_needed = is_contested || plan->needs_all_keys;
-    if (is_needed && (is_contested || shard_set_count(&plan->shards) > 1))
+    if (conn->host != &shard->host) /* a primary's stream wakes only readers, which take nothing away */
+        plan->contests = 0;
+    bool is_contested = plan->count > 1 || !wake_plan_try_enter(plan, shard->server);
+    if (is_contested || (plan->needs_all_keys && shard_set_count(&plan->shards) > 1))
         r->flags |= REQUEST_LEAVES_READY;
-    return is_needed;
+    if (is_contested || plan->needs_all_keys)
+        plan->follower = WAKE_FOLLOWER_TXN;
+    else if (plan->contests != 0)
+        plan->follower = WAKE_FOLLOWER_EXIT;
+    if (!is_contested && plan->needs_all_keys) /* the transaction's locks hold back the later writes */
+        wake_index_leave(shard->server, plan->contests);
+    return plan->follower != WAKE_FOLLOWER_NONE;
 }
 
-void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_plan *plan, bool is_needed) {
-    if (LIKELY(plan->count == 0))
+void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_plan *plan) {
+    if (LIKELY(plan->count == 0) || plan->follower == WAKE_FOLLOWER_NONE)
         return;
-    bool is_client = conn->host == &shard->host;
-    if (is_needed)
-        serve_begin(shard, plan, is_client ? conn : NULL);
-    if (!is_client) /* a primary's stream wakes only readers, which take nothing away */
+    if (plan->follower == WAKE_FOLLOWER_TXN) {
+        serve_begin(shard, plan, conn->host == &shard->host ? conn : NULL);
         return;
-    struct blocking_conn *writer = blocking_conn_get(conn);
-    writer->wakes_until = conn->order.next;
-    writer->woken_hash = plan->hashes[0];
+    }
+    struct serve_exit *exit = mem_alloc_uncounted(sizeof *exit);
+    exit->arrival.run = serve_exit_on_arrival;
+    exit->hash = plan->hash;
+    exit->contests = plan->contests;
+    outbox_add_callback(shard, plan->owner, &exit->arrival, 0, 0);
 }
 
 ATTR_NOINLINE static void serve_run_due(struct shard *shard) {

@@ -13,16 +13,20 @@
  *
  * Nothing comes between the write and the transaction in the serial order. There is no deadlock, because all locks are
  * asked for at that one place. The coordinator is one of the locked shards, so two transactions that take batons at the
- * same time have no shard in common. */
+ * same time have no shard in common.
+ *
+ * A write that has entered its contests needs no transaction. It is followed by an *exit*, which leaves them once the
+ * key's owner has run the write. */
 #pragma once
 
 #include "shards/execute/blocking/wake_index.h"
 
 /* Call both functions for each request that may wake a client, on the coordinator's own thread. txn_serve_prepare comes
- * before the request is sent, and sets or clears its REQUEST_LEAVES_READY. If it returns true, the request must go into
- * this iteration's multicast. txn_serve_follow comes directly after the request, and gets that result. */
-bool txn_serve_prepare(const struct conn *conn, struct request *request, const struct wake_plan *plan);
-void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_plan *plan, bool is_needed);
+ * before the request is sent. It chooses the plan's follower, and sets or clears REQUEST_LEAVES_READY. If it returns
+ * true, the request must go into this iteration's multicast. txn_serve_follow comes directly after the request. */
+bool txn_serve_prepare(const struct shard *shard, const struct conn *conn, struct request *request,
+                       struct wake_plan *plan);
+void txn_serve_follow(struct shard *shard, struct conn *conn, const struct wake_plan *plan);
 
 /* Call when a request has just served clients on this shard. If it has left keys pending that need no other shard, as
  * when their values are on flash, queues a transaction for them before any later request. */

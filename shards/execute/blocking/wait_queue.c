@@ -17,6 +17,7 @@
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/request/commit/effect_log.h"
+#include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 
 void wait_queue_init(struct wait_queue *queue) {
@@ -145,11 +146,21 @@ static void note_event(struct shard *shard, struct wait_queue_key *key, uint16_t
     wait_queue__mark_ready(shard, key);
 }
 
+/* The rank of a key that becomes ready on its owner. A transaction that is split has no count that all parts share. */
+static uint16_t next_rank(const struct shard *shard, const struct wait_queue_key *key) {
+    if (shard->run->stopped_by == NULL)
+        return effect_log_step(shard);
+    uint16_t *count = &shard->run->stopped_by->wait_queue->ready_count;
+    if (*count != UINT16_MAX && !link_is_linked(&key->ready))
+        ++*count;
+    return *count;
+}
+
 void wait_queue_note_ready(void *ctx, int db, struct bytes name, uint64_t hash) {
     struct shard *shard = ctx;
     struct wait_queue_key *key = find_key(shard->wait_queue, db, name, hash);
     if (key)
-        note_event(shard, key, effect_log_step(shard));
+        note_event(shard, key, next_rank(shard, key));
 }
 
 void wait_queue_note_returned(struct shard *shard, const struct lent_key *lent) {
@@ -166,8 +177,10 @@ void wait_queue_note_replaced(struct shard *shard, int db) {
     struct link *head = link_groups_find(&shard->wait_queue->keys_by_db, (uint64_t)db);
     if (head == NULL)
         return;
+    bool may_have_keys = engine_find_db(&shard->engine, db) != NULL || gate_is_loading(shard->server);
     LINK_FOR_EACH (struct wait_queue_key, key, head, in_db)
-        note_event(shard, key, 0);
+        if (may_have_keys || key->nokey_count != 0)
+            note_event(shard, key, next_rank(shard, key));
 }
 
 void wait_queue_check_retries(struct shard *shard) {
@@ -185,7 +198,7 @@ static void describe_keys(const struct shard *shard, struct blocked_client *w, c
     struct command_keys keys;
     command_keys_init(&keys);
     must(command_keys_find(r->command, r->argc, r->argv, &keys));
-    w->is_any_key = how->key_count == keys.count && how->retry_at_ms == 0;
+    w->is_any_key = how->key_count == keys.count && !how->needs_all_keys;
     w->has_one_key = true;
     for (int k = 0; k < keys.count; k++) {
         shard_set_add(&w->owners, shard_of_key(shard->server, r->argv[keys.index[k]]));

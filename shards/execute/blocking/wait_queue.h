@@ -4,8 +4,8 @@
  * were asked for at that place.** No later command can then see or take its element. And as no lock is asked for
  * afterwards, there is no deadlock (key_locks.h). The locks are either:
  *
- *   - The write's own. They suffice for a client with one key, for a pop or a read of which just one key has become
- *     ready, and for any client whose keys are all free on this shard.
+ *   - The write's own. They suffice for a client with one key, for a pop or an XREAD of which just one key has
+ *     become ready, and for any client whose keys are all free on this shard.
  *   - Those of a serving transaction, which the write's coordinator sends directly behind it (txn_serve.h). Until that
  *     runs, the key is *pending*.
  *
@@ -40,6 +40,7 @@ struct wait_queue {
     struct link due_txns;            /* this shard's serving transactions that have all their locks */
     unsigned txn_count; /* the serving transactions that hold this shard's lock, or wait for it */
     struct blocked_client *newly_blocked; /* created by the running transaction */
+    uint16_t ready_count; /* the keys that this shard's global transaction has made ready; saturates */
     bool is_serving;
     bool holds_locks;               /* while serving: the ready keys may be used even if locked */
     bool leaves_ready;              /* while serving: the waking request has REQUEST_LEAVES_READY */
@@ -74,7 +75,7 @@ void wait_queue_note_returned(struct shard *shard, const struct lent_key *lent);
 /* True if a client is blocked on the key. */
 bool wait_queue_has_key(struct wait_queue *queue, int db, struct bytes name, uint64_t hash);
 
-/* Marks all keys of a flushed or swapped database ready. */
+/* Marks the keys of a flushed or swapped database ready, if that may unblock their clients. */
 void wait_queue_note_replaced(struct shard *shard, int db);
 
 /* Marks keys ready whose clients have reached retry_at_ms. Called once per cron tick. */

@@ -98,18 +98,19 @@ static bool retry_command(struct shard *shard, struct blocked_client *w, const s
     return result != CALL_BLOCKED;
 }
 
-/* Retries the client, which leaves this shard's queues if it is served. */
-static void try_to_serve(struct shard *shard, struct blocked_client_part *part, const struct bytes *only) {
+/* Retries the client, which leaves this shard's queues if it is served. Returns false if it is still blocked. */
+static bool try_to_serve(struct shard *shard, struct blocked_client_part *part, const struct bytes *only) {
     struct blocked_client *w = part->client;
     if (!blocked_client_claim(w)) /* I1 */
-        return;
+        return true;
     if (wait_queue_admit(shard, w, &w->reply) && !retry_command(shard, w, only)) {
         blocked_client_release(w);
-        return;
+        return false;
     }
     wait_queue__dequeue(shard, part);
     blocked_client_finish(w);
     link_push_back(&shard->wait_queue->served, &w->served_link);
+    return true;
 }
 
 /* The value under the key, or NULL. */
@@ -170,7 +171,7 @@ bool wait_queue_lacks_txn(const struct shard *shard) {
     wake_plan_init(&plan);
     LINK_FOR_EACH (const struct wait_queue_key, key, &shard->wait_queue->ready, ready)
         wake_plan_add_key(&plan, shard->server, key->hash);
-    if (wake_plan_is_simple(&plan))
+    if (wake_plan_is_simple(&plan, shard->server))
         return false;
     return shard_set_count(&plan.shards) > 1 ||
            !(key_locks_is_empty(&shard->locks) || holds_shard_lock(shard));
@@ -179,10 +180,15 @@ bool wait_queue_lacks_txn(const struct shard *shard) {
 /* The keys with which a client can be retried now. */
 enum retry_keys { RETRY_KEYS_NONE, RETRY_KEYS_READY, RETRY_KEYS_ALL };
 
+/* For a client whose other keys are out of reach. The ready key alone may show that XREADGROUP fails. */
+static enum retry_keys keys_without_others(const struct blocked_client *w) {
+    return w->is_any_key || w->wakes_on_delete ? RETRY_KEYS_READY : RETRY_KEYS_NONE;
+}
+
 static enum retry_keys keys_in_group(const struct wait_queue_group *group, const struct blocked_client *w) {
     SHARD_SET_FOR_EACH (owner, &w->owners)
         if (group->engines[owner] == NULL)
-            return w->is_any_key ? RETRY_KEYS_READY : RETRY_KEYS_NONE;
+            return keys_without_others(w);
     return RETRY_KEYS_ALL;
 }
 
@@ -203,7 +209,7 @@ static enum retry_keys keys_for_retry(struct shard *shard, const struct wait_que
         (holds_shard_lock(shard) ||
          (!effect_reservation_is_entered(shard) && has_free_keys(shard, w, entry->key)))) /* I4 */
         return RETRY_KEYS_ALL;
-    return w->is_any_key ? RETRY_KEYS_READY : RETRY_KEYS_NONE;
+    return keys_without_others(w);
 }
 
 /* True if no command that follows the waker can have used the keys with which the client is retried (I5). */
@@ -234,11 +240,31 @@ static struct link *next_entry(const struct link *node) {
     return INJECTED(LAST_FIRST) ? node->prev : node->next;
 }
 
+/* True if the order in which the key and others are served matters. A key that has gone causes only errors. */
+static bool depends_on_order(const struct shard *shard, const struct wait_queue_key *key) {
+    return value_of(shard, key) != NULL &&
+           (key->shared_count != 0 || wake_index_is_target(shard->server, key->hash));
+}
+
+/* Returns false if the client needs a serving transaction. */
+static bool retry_client(struct shard *shard, struct wait_queue_entry *entry) {
+    const struct blocked_client *w = entry->part->client;
+    enum retry_keys keys = keys_for_retry(shard, entry);
+    if (keys == RETRY_KEYS_NONE)
+        return false;
+    bool has_enough_keys = keys == RETRY_KEYS_ALL || w->is_any_key;
+    if (has_enough_keys)
+        entry->seen = entry->key->events;
+    if (!is_at_waker(shard, w, keys))
+        shard->run->waker = (struct push_cause){};
+    return try_to_serve(shard, entry->part, keys == RETRY_KEYS_ALL ? NULL : &entry->name) || has_enough_keys;
+}
+
 /* Retries, in order, the clients that have not seen the key's last event, until the key is gone. */
 static void retry_clients(struct shard *shard, struct wait_queue_key *key) {
     const struct wait_queue *queue = shard->wait_queue;
     bool may_be_lent = !queue->holds_locks && key_locks_is_locked(&shard->locks, key->hash);
-    if (may_be_lent || (queue->leaves_ready && key->shared_count != 0)) {
+    if (may_be_lent || (queue->leaves_ready && depends_on_order(shard, key))) {
         make_pending(shard, key, &(struct shard_set){});
         return;
     }
@@ -257,14 +283,8 @@ static void retry_clients(struct shard *shard, struct wait_queue_key *key) {
         if (entry->seen == key->events || blocked_client_is_done(w) ||
             (!w->wakes_on_delete && (!e || entry_type(e) != w->value_type)))
             continue;
-        enum retry_keys keys = keys_for_retry(shard, entry);
-        if (keys != RETRY_KEYS_NONE) {
-            entry->seen = key->events;
-            if (!is_at_waker(shard, w, keys))
-                shard->run->waker = (struct push_cause){};
-            try_to_serve(shard, entry->part, keys == RETRY_KEYS_ALL ? NULL : &entry->name);
+        if (retry_client(shard, entry))
             continue;
-        }
         make_pending(shard, key, &w->owners);
         if (w->request.command->flags & CMD_WRITE)
             return; /* I2 */
@@ -306,6 +326,7 @@ static void join_group(struct wait_queue *queue, struct wait_queue_group *group)
     must(!queue->is_serving);
     queue->is_serving = queue->holds_locks = true;
     queue->group = group;
+    queue->ready_count = 0;
     LINK_FOR_EACH_SAFE (struct wait_queue_key, key, &queue->pending, ready)
         wait_queue__mark_ready(key->owner, key);
     LINK_POP_EACH (struct wait_queue_key, key, &queue->ready, ready)

@@ -16,14 +16,15 @@ struct wake_key {
     unsigned owner;
     int sources, targets;    /* how many commands have the key in that role */
     int sources_of_all;      /* the sources whose command needs all its keys */
-    struct shard_set shards; /* the owners of the keys of those commands that have it as a source */
+    uint64_t contests;       /* of the commands that have the key as a source, one bit each */
+    struct shard_set shards; /* `owner`, and the owners of the keys of those commands */
 };
 
 /* An indexed command. */
 struct wake_entry {
     unsigned key_count;
     unsigned source_count; /* the first keys */
-    bool needs_all_keys;
+    uint64_t contest;      /* one bit, or 0 if the command needs all its keys */
     struct shard_set owners;
     struct wake_name {
         uint64_t hash;
@@ -74,12 +75,14 @@ static void wake_count_key(const struct server *server, const struct wake_entry 
     if (key == NULL) {
         key = mem_alloc(sizeof *key);
         *key = (struct wake_key){.node.hash = entry->keys[k].hash, .owner = entry->keys[k].owner};
+        shard_set_add(&key->shards, key->owner);
         hashtable_add(&stripe->keys, &key->node);
     }
     bool was_relay = wake_is_relay(key);
     if (k < entry->source_count) {
         key->sources += change;
-        key->sources_of_all += entry->needs_all_keys ? change : 0;
+        key->sources_of_all += entry->contest == 0 ? change : 0;
+        key->contests |= entry->contest;
         shard_set_add_all(&key->shards, &entry->owners);
     } else {
         key->targets += change;
@@ -97,14 +100,6 @@ static void wake_count_key(const struct server *server, const struct wake_entry 
     sync_unlock(&stripe->lock);
 }
 
-/* True if one of the arguments before the keys may be the option CLAIM, with which time alone makes a stream ready. */
-static bool wake_may_claim(const struct request *r, int first_key) {
-    for (int i = 1; i < first_key; i++)
-        if (bytes_is_word(r->argv[i], "claim"))
-            return true;
-    return false;
-}
-
 static bool wake_has_several_keys(const struct request *r, const struct command_keys *keys) {
     for (int k = 1; k < keys->count; k++)
         if (!bytes_equal(r->argv[keys->index[k]], r->argv[keys->index[0]]))
@@ -114,18 +109,21 @@ static bool wake_has_several_keys(const struct request *r, const struct command_
 
 static struct wake_entry *wake_entry_new(const struct shard *shard, const struct request *r,
                                          const struct command_keys *keys) {
-    bool is_stream = r->command->group == GROUP_STREAM;
-    bool is_move = !is_stream && !command_has(r->command, TRAIT_BLOCKING_POP);
+    bool is_move = r->command->group != GROUP_STREAM && !command_has(r->command, TRAIT_BLOCKING_POP);
     struct wake_entry *entry = mem_zalloc(sizeof *entry + (size_t)keys->count * sizeof *entry->keys);
     entry->key_count = (unsigned)keys->count;
     entry->source_count = is_move ? 1 : entry->key_count;
-    entry->needs_all_keys = is_move || (is_stream && wake_may_claim(r, keys->index[0]));
+    uint64_t hash_sum = 0;
     for (unsigned k = 0; k < entry->key_count; k++) {
         struct bytes name = r->argv[keys->index[k]];
         entry->keys[k] = (struct wake_name){keyhash_hash(name, shard->engine.hash_seed),
                                             shard_of_key(shard->server, name)};
         shard_set_add(&entry->owners, entry->keys[k].owner);
+        hash_sum += entry->keys[k].hash;
     }
+    /* XREADGROUP fails if any of its streams has gone, and the writes that cause this are not looked up. */
+    if (!is_move && r->command->id != COMMAND_XREADGROUP)
+        entry->contest = UINT64_C(1) << hash_sum % WAKE_INDEX_CONTESTS;
     return entry;
 }
 
@@ -176,16 +174,22 @@ static void wake_add_relays(struct wake_relays *relays, struct shard_set *shards
     sync_unlock(&relays->lock);
 }
 
-static void wake_plan_add_source(struct wake_plan *plan, const struct wake_key *key) {
+static void wake_plan_add_indexed(struct wake_plan *plan, const struct wake_key *key) {
     if (plan->count == 0)
-        *plan = (struct wake_plan){};
+        *plan = (struct wake_plan){.count = 1, .owner = key->owner, .hash = key->node.hash};
+    plan->count += plan->hash != key->node.hash;
+    plan->contests |= key->contests;
     plan->needs_all_keys |= key->sources_of_all != 0;
     shard_set_add_all(&plan->shards, &key->shards);
-    for (unsigned i = 0; i < plan->count; i++)
-        if (plan->hashes[i] == key->node.hash)
-            return;
-    if (plan->count < WAKE_PLAN_KEYS_MAX)
-        plan->hashes[plan->count++] = key->node.hash;
+}
+
+bool wake_index_is_target(const struct server *server, uint64_t hash) {
+    struct wake_stripe *stripe = wake_stripe_of(server, hash);
+    wake_lock(&stripe->lock);
+    const struct wake_key *key = wake_find(stripe, hash);
+    bool is_target = key != NULL && key->targets != 0;
+    sync_unlock(&stripe->lock);
+    return is_target;
 }
 
 void wake_plan_add_key(struct wake_plan *plan, const struct server *server, uint64_t hash) {
@@ -194,8 +198,8 @@ void wake_plan_add_key(struct wake_plan *plan, const struct server *server, uint
     struct wake_stripe *stripe = wake_stripe_of(server, hash);
     wake_lock(&stripe->lock);
     const struct wake_key *key = wake_find(stripe, hash);
-    if (key != NULL && key->sources != 0)
-        wake_plan_add_source(plan, key);
+    if (key != NULL)
+        wake_plan_add_indexed(plan, key);
     if (key != NULL && key->sources_of_all != 0)
         wake_add_relays(&server->wake_index->relays, &plan->shards);
     sync_unlock(&stripe->lock);
@@ -207,14 +211,12 @@ static void wake_plan_add_all(struct wake_plan *plan, const struct server *serve
         wake_lock(&stripe->lock);
         for (struct hashtable_node *n = hashtable_first(&stripe->keys); n;
              n = hashtable_next(&stripe->keys, n))
-            if (CONTAINER_OF(n, struct wake_key, node)->sources != 0)
-                wake_plan_add_source(plan, CONTAINER_OF(n, struct wake_key, node));
+            wake_plan_add_indexed(plan, CONTAINER_OF(n, struct wake_key, node));
         sync_unlock(&stripe->lock);
     }
 }
 
-/* Which of a command's keys may get elements. The old name of a renamed stream counts, because its XREADGROUP clients
- * must get their error before the new name can serve them. */
+/* Which of a command's keys may become ready and still exist. */
 enum wake_fills { WAKE_FILLS_NONE, WAKE_FILLS_FIRST, WAKE_FILLS_LATER, WAKE_FILLS_ANY, WAKE_FILLS_DATABASES };
 
 static enum wake_fills wake_fills_of(const struct command *command) {
@@ -233,11 +235,11 @@ static enum wake_fills wake_fills_of(const struct command *command) {
         [COMMAND_RPOPLPUSH] = WAKE_FILLS_LATER,   [COMMAND_BRPOPLPUSH] = WAKE_FILLS_LATER,
         [COMMAND_ZMOVE] = WAKE_FILLS_LATER,       [COMMAND_BZMOVE] = WAKE_FILLS_LATER,
         [COMMAND_ZMOVEMEMBER] = WAKE_FILLS_LATER, [COMMAND_SORT] = WAKE_FILLS_LATER,
-        [COMMAND_RENAME] = WAKE_FILLS_ANY,        [COMMAND_RENAMENX] = WAKE_FILLS_ANY,
+        [COMMAND_RENAME] = WAKE_FILLS_LATER,      [COMMAND_RENAMENX] = WAKE_FILLS_LATER,
         [COMMAND_GEORADIUS] = WAKE_FILLS_LATER,   [COMMAND_GEORADIUSBYMEMBER] = WAKE_FILLS_LATER,
         [COMMAND_COPY] = WAKE_FILLS_LATER,        [COMMAND_EVAL] = WAKE_FILLS_ANY,
         [COMMAND_EVALSHA] = WAKE_FILLS_ANY,       [COMMAND_FCALL] = WAKE_FILLS_ANY,
-        [COMMAND_SWAPDB] = WAKE_FILLS_DATABASES,
+        [COMMAND_SWAPDB] = WAKE_FILLS_DATABASES,  [COMMAND_XGROUP_DESTROY] = WAKE_FILLS_FIRST,
     };
     return fills[command->id];
 }
@@ -271,4 +273,42 @@ void wake_plan_add_request(struct wake_plan *plan, const struct shard *shard, co
         const struct multi_batch_item *item = &r->multi->items[i];
         wake_plan_add_command(plan, shard, item->command, item->argc, item->argv);
     }
+}
+
+/* ---- contests ---- */
+
+static bool wake_contest_try_enter(struct wake_contest *contest, uint64_t hash) {
+    const uint64_t empty = hash & ~(uint64_t)UINT32_MAX;
+    uint64_t state = atomic_load(&contest->state);
+    while ((uint32_t)state == 0 || (state ^ empty) <= UINT32_MAX)
+        if (atomic_compare_exchange_weak(&contest->state, &state, empty + (uint32_t)state + 1))
+            return true;
+    return false;
+}
+
+bool wake_plan_try_enter(const struct wake_plan *plan, const struct server *server) {
+    dcheck(plan->count == 1);
+    for (uint64_t rest = plan->contests; rest != 0; rest &= rest - 1) {
+        if (!wake_contest_try_enter(&server->wake_index->contests[__builtin_ctzll(rest)], plan->hash)) {
+            wake_index_leave(server, plan->contests & ~rest);
+            return false;
+        }
+    }
+    return true;
+}
+
+void wake_index_leave(const struct server *server, uint64_t contests) {
+    for (; contests != 0; contests &= contests - 1) {
+        uint64_t state = atomic_fetch_sub(&server->wake_index->contests[__builtin_ctzll(contests)].state, 1);
+        must((uint32_t)state != 0);
+    }
+}
+
+bool wake_plan_is_simple(const struct wake_plan *plan, const struct server *server) {
+    if (plan->count == 0)
+        return true;
+    if (plan->count > 1 || plan->needs_all_keys || !wake_plan_try_enter(plan, server))
+        return false;
+    wake_index_leave(server, plan->contests);
+    return true;
 }

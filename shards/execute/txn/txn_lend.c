@@ -328,7 +328,7 @@ void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed,
             wake_plan_add_key(&wakes, shard->server, key->hash);
     }
     struct conn *conn = placed->request.to.conn;
-    bool needs_serving = txn_serve_prepare(conn, &placed->request, &wakes);
+    (void)txn_serve_prepare(shard, conn, &placed->request, &wakes);
     struct txn_lend *txn = txn_new(shard, &keys);
     key_list_deinit(&keys);
     for (const struct lent_key *key = txn->set.keys; key < txn->set.keys + txn->set.key_count; key++) {
@@ -343,7 +343,7 @@ void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed,
     txn->awaits_subscribers =
         txn->request.publish != NULL && publish_txn_lock(shard, txn->request.publish, runner);
     atomic_init(&txn->pending, txn->set.owner_count);
-    txn_serve_follow(shard, conn, &wakes, needs_serving);
+    txn_serve_follow(shard, conn, &wakes);
 }
 
 /* Commits or rolls back the borrower, and takes over its keys, effects and reply. */

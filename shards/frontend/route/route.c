@@ -412,7 +412,8 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_KEY:
         if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
             route_linked(shard, conn, r, parsed);
-        else if (parsed->has_hash && wake_index_may_need(shard->server, r->command, parsed->hash))
+        else if (parsed->has_hash ? wake_index_may_need(shard->server, r->command, parsed->hash)
+                                  : wake_index_may_wake(r->command))
             route_planned(shard, conn, r);
         else
             route_key(shard, conn, r, parsed);

@@ -430,9 +430,9 @@ static void start_and_serve(struct shard *shard, struct planned *p, enum plan_me
     struct conn *conn = p->request->to.conn;
     struct wake_plan wakes;
     find_woken(shard, p, method, &wakes);
-    bool needs_serving = txn_serve_prepare(conn, p->request, &wakes);
+    (void)txn_serve_prepare(shard, conn, p->request, &wakes);
     start(shard, p, method);
-    txn_serve_follow(shard, conn, &wakes, needs_serving);
+    txn_serve_follow(shard, conn, &wakes);
 }
 
 void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
@@ -441,8 +441,7 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     struct plan plan = plan_choose(&p.needs);
     struct wake_plan wakes;
     find_woken(shard, &p, plan.method, &wakes);
-    bool needs_serving = txn_serve_prepare(conn, r, &wakes);
-    if (needs_serving)
+    if (txn_serve_prepare(shard, conn, r, &wakes))
         route_note_ordered(shard, conn);
     if (plan.method == PLAN_ONE_SHARD) {
         route_to(shard, conn, p.needs.owner, r);
@@ -453,7 +452,7 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
             turn_note_txn(shard, r, p.needs.owner);
         plan.sets_wait_position |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
     }
-    txn_serve_follow(shard, conn, &wakes, needs_serving);
+    txn_serve_follow(shard, conn, &wakes);
     if (plan.sets_wait_position)
         conn->wait_position = conn->order.next;
     planned_deinit(&p);
@@ -476,10 +475,10 @@ void route_to_all(struct shard *shard, struct conn *conn, struct request *r) {
     struct wake_plan wakes;
     wake_plan_init(&wakes);
     wake_plan_add_request(&wakes, shard, r);
-    bool needs_serving = txn_serve_prepare(conn, r, &wakes);
+    (void)txn_serve_prepare(shard, conn, r, &wakes);
     route_open_ordered(shard, conn, r);
     fanout_multicast(shard, r, &all);
-    txn_serve_follow(shard, conn, &wakes, needs_serving);
+    txn_serve_follow(shard, conn, &wakes);
 }
 
 static void start_again(struct shard *shard, struct txn_retry *retry) {

@@ -25,6 +25,14 @@ CASES = {
     "group, stream replaced": (GROUPS, GROUP_READER, "DEL @b; XGROUP CREATE @b g $ MKSTREAM", "OK; NOGROUP"),
     "group, stream renamed": (GROUPS, GROUP_READER, "RENAME @a @b; XADD @b 1 f v", "1-0; NOGROUP"),
     "group, stream renamed away": (GROUPS, GROUP_READER, "RENAME @a @c; XADD @b 1 f v", "1-0; NOGROUP"),
+    "group, other stream deleted": (GROUPS, GROUP_READER, "DEL @a; XADD @b 1 f v; XPENDING @b g", "1-0; 0 None None None; NOGROUP"),
+    "group, other stream overwritten": (GROUPS, GROUP_READER, "MULTI; XADD @b 1 f v; SET @a 1; EXEC; XLEN @b", "1; WRONGTYPE"),
+    "group, other one destroyed": (GROUPS, GROUP_READER, "MULTI; XADD @b 1 f v; XGROUP DESTROY @a g; EXEC; XLEN @b", "1; NOGROUP"),
+    "group, other stream deleted later": (GROUPS, GROUP_READER, "XADD @b 1 f v; DEL @a", "1; b 1-0 f v"),
+    "group, other stream replaced": (GROUPS, GROUP_READER, "MULTI; DEL @a; RPUSH @c 1; XADD @b 1 f v; EXEC; XGROUP CREATE @a g $ MKSTREAM",
+                                     "OK; NOGROUP"),
+    "group, replaced behind another": (GROUPS + "; XGROUP CREATE @a h $", f"{GROUP_READER}; XREADGROUP GROUP h two BLOCK 0 STREAMS @a >",
+                                       "XGROUP DESTROY @a h; XGROUP CREATE @a h $; XADD @b 1 f v", "OK; 1-0; b 1-0 f v; NOGROUP"),
     "group that claims": (GROUPS, GROUP_READER.replace("BLOCK", "CLAIM 99999 BLOCK"), "XADD @b 1 f v; XPENDING @b g",
                           "1 1-0 1-0 one 1; b 1-0 f v 0 0"),
     "move": ("PING", MOVE, "RPUSH @a x; LPOP @a; LRANGE @b 0 -1", "None; x; x"),
@@ -46,6 +54,12 @@ CASES = {
                                 "0; a 1; b 1"),
     "first ready key, tried": ("PING", "BLPOP @a 0; BLPOP @a @b 0", "MULTI; RPUSHX @b 0; RPUSH @a 1; RPUSH @b 2; EXEC; LLEN @b",
                                "0; a 1; b 2"),
+    "first ready key, all shards": ("PING", "BLPOP @a 0; BLPOP @a @b 0", "MULTI; RPUSH @b 3; RPUSH @a 1 2; DBSIZE; EXEC; LLEN @a",
+                                    "0; a 2; a 1"),
+    "first ready key, flushed": ("PING", "BLPOP @a 0; BLPOP @a @b 0", "MULTI; FLUSHDB; RPUSH @b 3; RPUSH @a 1 2; EXEC; LLEN @a",
+                                 "0; a 2; a 1"),
+    "first ready key, a source": ("PING", "BLMOVE @a @b LEFT LEFT 0; BLPOP @b 0", "MULTI; RPUSH @a x; RPUSH @b y; EXEC; LPOP @b",
+                                  "y; x; b x"),
     "entry deleted at once": ("XADD @b 1 f old", "XREAD BLOCK 0 STREAMS @a @b $ $", "MULTI; XADD @b 2 f v; SET @c 1; EXEC; DEL @b",
                               "1; b 2-0 f v"),
     "entries of a script": ("PING", "XREAD BLOCK 0 STREAMS @a @b $ $", ADD_BY_NAME + "0 @b @a; DEL @a @b", "2; a 1-0 f v b 1-0 f v"),
@@ -127,6 +141,21 @@ def test_a_command_that_waits_for_a_slow_shard_keeps_its_place(three_shards, com
         stall.wait_until_idle(three_shards)
     assert [producer.reply(), producer.reply()] == [1, None]
     assert worker.reply() in (b"job", [queue.encode(), b"job"])
+
+
+@pytest.mark.parametrize("push", ["RPUSH {queue} second", PUSH_BY_NAME + "1 {queue} {queue}"])
+def test_a_push_does_not_take_the_client_of_an_earlier_one_on_a_slow_shard(three_shards, push):
+    (slow,), (queue,) = keys_of(1, 3), keys_of(2, 3)
+    worker, first, second = (client_on(three_shards, 0) for _ in range(3))
+    worker.send("BLPOP", slow, queue, 0)
+    wait_for_blocked(three_shards, 1)
+    with stall.stalled(three_shards, 1):
+        first.send_raw(f"RPUSH {slow} first\r\nLLEN {queue}\r\n".encode())
+        stall.wait_until_idle(three_shards)
+        second.send_raw(push.format(queue=queue).encode() + b"\r\n")
+        stall.wait_until_idle(three_shards)
+    assert [first.reply(), first.reply(), second.reply()] == [1, 0, 1]
+    assert worker.reply() == [slow.encode(), b"first"]
 
 
 def test_a_client_that_leaves_before_its_pop_has_blocked_gets_nothing(three_shards):

@@ -93,11 +93,12 @@ def test_function_on_a_large_value(client):
 
 def test_a_push_to_one_queue_of_a_blocked_pop_stops_no_shard(many_shards, client):
     with many_shards.client() as worker:
-        worker.send("BRPOP", "critical", "default", "low", 0)
-        wait_for_blocked(many_shards, 1)
         before = info_dict(client("INFO", "stats"))["blocking_stops"]
-        client.pipeline("MULTI", "SADD queues default", "LPUSH default job", "EXEC")
-        assert worker.reply() == [b"default", b"job"]
+        for queue in ("default", "low"):
+            worker.send("BRPOP", "critical", "default", "low", 0)
+            wait_for_blocked(many_shards, 1)
+            client.pipeline("MULTI", f"SADD queues {queue}", f"LPUSH {queue} job", "EXEC")
+            assert worker.reply() == [queue.encode(), b"job"]
         assert info_dict(client("INFO", "stats"))["blocking_stops"] == before
 
 
