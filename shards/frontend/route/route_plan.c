@@ -129,7 +129,8 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
     struct request *r = p->request;
     struct plan_needs *needs = &p->needs;
     if (command_keys_find(r->command, r->argc, r->argv, &p->keys) && p->keys.count != 0) {
-        if (LIKELY(!command_has(r->command, TRAIT_FOLLOWS_LINKS))) /* see route_linked */
+        /* With SCOPE_KEY, the hash stands for argv[1] as the only key. See also route_linked. */
+        if (LIKELY(!command_has(r->command, TRAIT_FOLLOWS_LINKS)) && r->command->parent == COMMAND_NONE)
             r->hash = keyhash_hash(r->argv[p->keys.index[0]], shard->engine.hash_seed);
         needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
     }
