@@ -7,7 +7,9 @@
  *   KEYS[...]  #KEYS  unpack(KEYS, ...)  for _, key in ipairs(KEYS)      KEYS is read, and does not escape
  *   redis.log  redis.sha1hex  ...                                        no command runs
  *   cjson.encode  cjson.decode  ...                                      no setting changes
- *   redis.call("name", ...)  redis.pcall("name", ...)                    with a key wherever the command may take one
+ *   redis.call(...)  redis.pcall(...)                                    the call is visible
+ *
+ * A proof also needs each call to name its command, and to have a key wherever the command may take one.
  *
  *   I1  Each expression of a harmful kind stands for one doubt. No variable, field or operator keeps such a kind, so
  *       any use that is not listed here leaves its doubt.
@@ -123,18 +125,24 @@ static bool is_plain_literal(struct script_value value) {
     return value.kind == SCRIPT_VALUE_STRING;
 }
 
-/* True if the arguments of redis.call name a known command and have a key from KEYS at each of its key positions. A
- * container command such as OBJECT has no key specifications itself, so it passes only with a literal subcommand. */
-static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments) {
+/* The command that the arguments of redis.call name, or NULL if that is not known. */
+static const struct command *call_find_command(const struct script_keys *proof,
+                                               const struct script_values *arguments) {
     if (!is_plain_literal(arguments->first[0]))
-        return false;
+        return NULL;
     struct bytes words[2] = {arguments->first[0].text, arguments->first[1].text};
     const struct command *command =
         command_names_find(proof->names, is_plain_literal(arguments->first[1]) ? 2 : 1, words);
-    if (!command || !command_is_plain(command))
+    return command != NULL && command_is_container(command) ? NULL : command;
+}
+
+/* True if the arguments of redis.call name a known command and have a key from KEYS at each of its key positions. */
+static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments) {
+    const struct command *command = call_find_command(proof, arguments);
+    proof->adding_calls += command == NULL || (command->flags & (CMD_DENYOOM | CMD_GROWS));
+    if (command == NULL || !command_is_plain(command))
         return false;
     proof->follows_links |= command_has(command, TRAIT_FOLLOWS_LINKS);
-    proof->adding_calls += (command->flags & (CMD_DENYOOM | CMD_GROWS)) != 0;
     proof->multiplies |= (command->flags & CMD_AMPLIFIES) != 0;
     for (int i = 0; i < command->keyspec_count; i++) {
         const struct command_keyspec *spec = &command->keys[i];
@@ -186,7 +194,8 @@ struct script_value script_keys_call(struct script_keys *proof, struct script_va
     struct script_value results = {.is_list = true};
     bool reads_keys = arguments->first[0].kind == SCRIPT_VALUE_KEYS;
     if (function.kind == SCRIPT_VALUE_CALL) {
-        proof->doubts -= call_is_declared(proof, arguments);
+        proof->doubts--;
+        proof->has_other_keys |= !call_is_declared(proof, arguments);
     } else if (function.kind == SCRIPT_VALUE_UNPACK && reads_keys) {
         proof->doubts--;
         results.kind = SCRIPT_VALUE_KEY;
@@ -194,6 +203,11 @@ struct script_value script_keys_call(struct script_keys *proof, struct script_va
         results.kind = SCRIPT_VALUE_KEYS_ITERATOR; /* the results include the table */
     }
     return results;
+}
+
+void script_keys_repeat(struct script_keys *proof, size_t adding_calls) {
+    proof->multiplies = true;
+    proof->repeats_adding |= proof->adding_calls != adding_calls;
 }
 
 void script_keys_member(struct script_keys *proof, struct bytes name) {
@@ -209,11 +223,15 @@ void script_keys_assign(struct script_keys *proof, struct script_value target) {
 }
 
 enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
-                                    bool *adds_little_out) {
+                                    enum script_growth *growth_out) {
     struct script_keys proof = {.names = names};
-    bool holds = lua_translate_parse(text, &proof) && proof.doubts == 0;
-    if (adds_little_out != NULL)
-        *adds_little_out = holds && proof.adding_calls <= (proof.multiplies ? 0 : ADDING_CALLS_MAX);
+    bool is_visible = lua_translate_parse(text, &proof) && proof.doubts == 0;
+    bool holds = is_visible && !proof.has_other_keys;
+    bool adds_little = holds && proof.adding_calls <= (proof.multiplies ? 0 : ADDING_CALLS_MAX);
+    if (growth_out != NULL)
+        *growth_out = adds_little                           ? SCRIPT_GROWTH_LITTLE
+                      : is_visible && !proof.repeats_adding ? SCRIPT_GROWTH_FINITE
+                                                            : SCRIPT_GROWTH_ENDLESS;
     if (!holds)
         return SCRIPT_PROOF_NONE;
     return proof.follows_links ? SCRIPT_PROOF_WITHOUT_LINKS : SCRIPT_PROOF_FULL;

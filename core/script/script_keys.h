@@ -21,12 +21,18 @@ enum script_proof {
     SCRIPT_PROOF_FULL,
 };
 
-/* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL.
- *
- * A script *adds little* if it has a proof, and either calls no command that adds data, or stores only a few
- * values: it has no loop, function, string.rep or command with CMD_AMPLIFIES. `adds_little_out` may be NULL. */
+/* How much data a script can add. */
+enum script_growth {
+    SCRIPT_GROWTH_ENDLESS, /* it may call a command that adds data in a loop or function, or nothing is known */
+    SCRIPT_GROWTH_FINITE,
+    /* It has a proof, and either calls no command that adds data, or stores only a few values: it has no loop,
+     * function, string.rep or command with CMD_AMPLIFIES. */
+    SCRIPT_GROWTH_LITTLE,
+};
+
+/* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL. `growth_out` may be NULL. */
 enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
-                                    bool *adds_little_out);
+                                    enum script_growth *growth_out);
 
 /* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */
 
@@ -63,7 +69,9 @@ struct script_keys {
     const struct command_names *names;
     size_t doubts;       /* uses not yet shown to be harmless; the proof holds if none is left at the end */
     bool follows_links;  /* the script calls a command that also accesses linked keys */
-    size_t adding_calls; /* of commands that add data */
+    bool has_other_keys; /* a call may use more than the declared keys */
+    size_t adding_calls; /* of commands that may add data */
+    bool repeats_adding; /* one of those is in a loop or function */
     bool multiplies;     /* it has one of the constructs that keep it from adding little */
 };
 
@@ -81,6 +89,9 @@ struct script_value script_keys_field(struct script_keys *proof, struct script_v
 struct script_value script_keys_index(struct script_keys *proof, struct script_value table);
 struct script_value script_keys_call(struct script_keys *proof, struct script_value function,
                                      const struct script_values *arguments);
+
+/* Reports the end of a loop or function, at whose start `adding_calls` had the given value. */
+void script_keys_repeat(struct script_keys *proof, size_t adding_calls);
 
 /* Reports the name of a field or method. */
 void script_keys_member(struct script_keys *proof, struct bytes name);

@@ -17,6 +17,11 @@ bool entry_undo_begin(struct entry_undo *undo, const struct entry *e) {
     return true;
 }
 
+bool entry_undo_is_recording(const struct entry *e) {
+    struct cow **slot = entry__cow(e);
+    return slot != NULL && cow_undo_buffer(slot) != NULL;
+}
+
 struct entry *entry_undo_rollback(struct entry_undo *undo) {
     struct entry *e = undo->entry;
     must(undo->buffer.is_abandoned);

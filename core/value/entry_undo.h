@@ -22,6 +22,9 @@ struct entry_undo {
  * buffer or has no copy-on-write slot, as with an inline string, a listpack or an intset. */
 bool entry_undo_begin(struct entry_undo *undo, const struct entry *e) ATTR_MUST_USE;
 
+/* True between entry_undo_begin and the rollback or commit, for the entry that holds the value. */
+bool entry_undo_is_recording(const struct entry *e);
+
 /* Gives the entry as it was at entry_undo_begin. The caller must first free the entry that now holds the value. */
 struct entry *entry_undo_rollback(struct entry_undo *undo) ATTR_MUST_USE;
 

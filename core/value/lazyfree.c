@@ -2,7 +2,7 @@
 #include "core/value/lazyfree.h"
 
 #include "core/base/mem.h"
-#include "core/value/entry_internal.h"
+#include "core/value/entry_undo.h"
 
 void lazyfree_deinit(struct lazyfree *list) {
     while (!lazyfree_step(list, BUDGET_UNLIMITED))
@@ -11,16 +11,11 @@ void lazyfree_deinit(struct lazyfree *list) {
     *list = (struct lazyfree){0};
 }
 
-/* True if an undo log records the value's changes (entry_undo.h). Freeing such a value only hands it to the undo
- * buffer. That must not be delayed, because a rollback expects it to have happened. */
-static bool has_undo_buffer(const struct entry *e) {
-    struct cow **slot = entry__cow(e);
-    return slot != NULL && cow_undo_buffer(slot) != NULL;
-}
-
+/* Freeing a value whose changes an undo log records only hands it to the undo buffer. That must not be delayed, because
+ * a rollback expects it to have happened. */
 void lazyfree_put(struct lazyfree *list, struct entry *e) {
     if (e == NULL || list == NULL || LIKELY(entry_free_effort(e) <= LAZYFREE_THRESHOLD) ||
-        has_undo_buffer(e)) {
+        entry_undo_is_recording(e)) {
         entry_free(e);
         return;
     }

@@ -184,10 +184,10 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     x->engine->work.query_ns = 0;
     unsigned stoppable_end = exec_find_stoppable_end(batch);
     bool is_admitted_to_add = (batch->flags & CMD_DENYOOM) && !memory_limits_has_dbs(shard);
-    bool was_full = batch->may_add_much && !is_admitted_to_add && !memory_limits_may_add(shard, db);
+    bool was_admitted = batch->may_add_much && (is_admitted_to_add || memory_limits_may_add(shard, db));
     struct nested_memory memory;
     nested_memory_begin(&memory, x, batch->may_add_much ? NESTED_MEMORY_CHECKED : NESTED_MEMORY_UNCHECKED);
-    memory.was_full = was_full;
+    memory.was_admitted = was_admitted;
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count && has_run; i++) {
         struct multi_batch_item *item = &batch->items[i];
@@ -199,6 +199,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         size_t before = x->out->buf->len;
         effect_log_set_step(shard, (uint16_t)MIN_OF(item->position, UINT16_MAX));
         uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
+        memory.may_run_away = i < batch->runaway_end;
         x->engine->work.may_stop_later = i + 1 < stoppable_end;
         is_last_denied = exec_skips(x, call.command, i < stoppable_end) ||
                          (UNLIKELY(request.user) && !exec_is_allowed(x, &call));

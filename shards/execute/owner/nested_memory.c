@@ -7,6 +7,7 @@
  *   I1  A request that has been stopped runs no further command.
  *   I2  A guard begins before the request's first effect or message, and never after a release. A rollback can
  *       therefore discard all effects on lent keys.
+ *   I3  A request is stopped only while all its writes can be undone.
  *
  * A full server runs a script that has the flag allow-oom, or whose first write is a deletion. Such a script is always
  * checked, so a series of them ends at the ceiling too. Scripts that free as much as they add run even above it. An
@@ -46,6 +47,7 @@ static bool nested_may_keep(struct shard *shard) {
 
 static void nested_release(struct shard *shard) {
     struct nested_memory *memory = shard->run->nested_memory;
+    dcheck(!memory->may_run_away);
     if (!nested_may_keep(shard))
         return;
     if (undo_is_attempt(shard->run->undo)) {
@@ -53,44 +55,54 @@ static void nested_release(struct shard *shard) {
         return;
     }
     nested_end_guard(memory);
-    memory->is_released = true;
+    memory->mode = NESTED_MEMORY_UNCHECKED; /* I3 */
 }
 
-/* A query counts as irreversible, because it would index values that are rolled back. */
+/* True if a rollback undoes all that the command does. */
 static bool nested_can_undo(const struct command *command) {
-    if (command_has(command, TRAIT_FINDS_KEYS))
-        return false;
     switch (command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
     case SCOPE_LEND:
     case SCOPE_SUBSCRIBERS: return true;
-    case SCOPE_CONN: return command->attempt != ATTEMPT_IRREVERSIBLE;
-    case SCOPE_ALL: return (command->flags & CMD_READONLY) && command->group != GROUP_SEARCH;
-    case SCOPE_NODE:
+    case SCOPE_CONN: return command->attempt != ATTEMPT_IRREVERSIBLE || (command->flags & CMD_READONLY);
+    case SCOPE_ALL: return command->flags & CMD_READONLY;
+    case SCOPE_NODE: return !(command->flags & CMD_ADMIN) && !nested_memory_covers(command);
     case SCOPE_MULTI: break;
     }
     return false;
+}
+
+/* For any other command: true if the keys cannot be restored after it. FLUSHALL changes them, and SAVE lets the writes
+ * so far escape. Before the first write, FUNCTION LOAD does neither. */
+static bool nested_needs_release(const struct nested_memory *memory, const struct command *command) {
+    return memory->has_guard || (nested_memory_covers(command) && command->scope != SCOPE_NODE);
 }
 
 struct undo *nested_memory_guard(struct shard *shard, const struct command *command) {
     struct nested_memory *memory = shard->run->nested_memory;
     if (command->group == GROUP_SCRIPTING && command->scope == SCOPE_LEND)
         return NULL; /* the script's own calls come here */
-    bool has_effects = nested_memory_covers(command);
-    if (!nested_can_undo(command)) {
+    if (nested_can_undo(command)) {
+        if (!memory->has_guard && nested_memory_covers(command)) { /* I2 */
+            txn_retry_begin_guard(&memory->guard, memory->x);
+            memory->has_guard = true;
+        }
+    } else if (!nested_needs_release(memory, command)) {
         memory->has_lasting_change = true;
-        if (has_effects || memory->has_guard)
-            nested_release(shard);
-    } else if (has_effects && !memory->has_guard && !memory->is_released) { /* I2 */
-        txn_retry_begin_guard(&memory->guard, memory->x);
-        memory->has_guard = true;
+    } else if (memory->may_run_away) {
+        nested_memory_stop(
+            shard, "ERR under a memory limit, a command that cannot be undone, such as FLUSHDB, must not "
+                   "run in or before a function, or a script that may add data in a loop");
+    } else {
+        nested_release(shard);
     }
     return memory->has_guard ? &memory->guard : NULL;
 }
 
 void nested_memory_stop(struct shard *shard, const char *cause) {
     struct nested_memory *memory = shard->run->nested_memory;
+    dcheck(memory->mode == NESTED_MEMORY_CHECKED); /* I3 */
     if (shard->run->undo != NULL)
         undo_fail(shard->run->undo, UNDO_NEEDS_ROOM);
     if (undo_is_attempt(shard->run->undo))
@@ -125,14 +137,11 @@ void nested_memory_begin(struct nested_memory *memory, struct exec *x, enum nest
 }
 
 ATTR_COLD static void nested_reply_stopped(const struct nested_memory *memory, struct exec *x) {
-    bool is_discarded = x->command->scope == SCOPE_MULTI && !memory->is_released;
+    bool is_discarded = x->command->scope == SCOPE_MULTI;
     resp_undo(x->out, memory->reply_bytes);
     x->out->errors = x->out->dropped_bytes = 0;
     resp_errorf(x->out, "%s%s. %s.", is_discarded ? "EXECABORT Transaction discarded because of: " : "",
-                memory->cause,
-                memory->is_released          ? "Its earlier writes cannot be undone, and stay"
-                : memory->has_lasting_change ? "No key was changed"
-                                             : "Nothing was changed");
+                memory->cause, memory->has_lasting_change ? "No key was changed" : "Nothing was changed");
 }
 
 void nested_memory_end(struct nested_memory *memory, struct exec *x) {
@@ -151,17 +160,16 @@ void nested_memory_end(struct nested_memory *memory, struct exec *x) {
     ((struct shard *)x->host)->run->nested_memory = NULL;
 }
 
-void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv, bool has_written) {
+void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv) {
     const struct shard *shard = x->host;
     struct nested_memory *memory = shard->run->nested_memory;
     for (int i = 0; i < argc; i++)
         memory->handled_bytes += argv[i].len;
     if (LIKELY(memory->handled_bytes <= HANDLED_BYTES_MAX) ||
         memory->handled_bytes - HANDLED_BYTES_MAX <= stats_command_bytes(x->argc, x->argv) ||
-        exec_is_replay(x) || !memory_limits_apply(shard) || (x->is_in_exec && x->undo == NULL))
+        exec_is_replay(x) || !memory_limits_apply(shard))
         return;
     memory->mode = NESTED_MEMORY_CHECKED;
-    memory->is_released = has_written && x->undo == NULL;
 }
 
 void nested_memory_exclude(struct shard *shard, int64_t bytes) {
@@ -174,11 +182,15 @@ void nested_memory_exclude(struct shard *shard, int64_t bytes) {
 
 /* ---- the room ---- */
 
-/* What the request may add to a limit beyond the room of one command. After a release, that includes the cold values
- * that it has promoted, which return to their store. */
+/* The cold values that a guarded request has promoted. They return to their store, so they take none of its room. */
+static uint64_t nested_promoted_bytes(const struct shard *shard) {
+    const struct nested_memory *memory = shard->run->nested_memory;
+    return memory->has_guard ? MIN_OF(memory->guard.cold_bytes, keys_promoted_bytes_max(shard)) : 0;
+}
+
+/* What the request may add to a limit beyond the room of one command. */
 static uint64_t nested_raise_bytes(const struct shard *shard, int db) {
-    return memory_limits_raise_to_ceiling(memory_limits_of(shard, db)) +
-           (shard->run->nested_memory->is_released ? keys_promoted_bytes_max(shard) : 0);
+    return memory_limits_raise_to_ceiling(memory_limits_of(shard, db)) + nested_promoted_bytes(shard);
 }
 
 static int64_t nested_total_room_bytes(struct shard *shard, int db) {
@@ -190,7 +202,7 @@ static int64_t nested_total_room_bytes(struct shard *shard, int db) {
 static int64_t nested_own_room_bytes(const struct shard *shard, int64_t used_bytes) {
     const struct nested_memory *memory = shard->run->nested_memory;
     return memory->growth.bytes_max - (used_bytes - memory->growth.start_bytes) +
-           (memory->is_released ? (int64_t)keys_promoted_bytes_max(shard) : 0);
+           (int64_t)nested_promoted_bytes(shard);
 }
 
 /* The mode of the command that the shard runs. Only one that can amplify has more room than it has alone. */
@@ -220,8 +232,10 @@ uint64_t nested_memory_room_bytes(void *ctx, int db, uint64_t allocated_bytes) {
 
 bool nested_memory_claim(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes) {
     struct shard *shard = ctx;
+    const struct nested_memory *memory = shard_runner(shard)->run->nested_memory;
     if (bytes == 0)
-        return memory_limits_may_grow(memory_limits_of(shard, db));
+        return (memory != NULL && memory->mode == NESTED_MEMORY_UNCHECKED) ||
+               memory_limits_may_grow(memory_limits_of(shard, db));
     enum nested_memory_mode mode = nested_mode_of_command(shard);
     if (mode != NESTED_MEMORY_CHECKED)
         return mode == NESTED_MEMORY_UNCHECKED || memory_limits_claim(shard, db, bytes, allocated_bytes, 0);
@@ -243,7 +257,7 @@ static bool nested_adds(const struct command *command) {
     return command->flags & (CMD_DENYOOM | CMD_GROWS);
 }
 
-bool nested_memory_before(struct shard *shard, const struct command *command, int db) {
+void nested_memory_before(struct shard *shard, const struct command *command, int db) {
     struct nested_memory *memory = shard->run->nested_memory;
     struct nested_growth *growth = &memory->growth;
     struct eviction *limit = memory_limits_of(shard, db);
@@ -259,13 +273,9 @@ bool nested_memory_before(struct shard *shard, const struct command *command, in
         growth->bytes_max = MIN_OF(growth->bytes_max, used - growth->start_bytes + room);
     }
     /* Below a review's step, only this stops a request. A cache is above its ceiling only for a moment. */
-    if (LIKELY(nested_own_room_bytes(shard, used) > 0) || !nested_adds(command) || !eviction_is_full(limit) ||
-        nested_total_room_bytes(shard, db) != 0)
-        return true;
-    memory->must_not_grow = true;
-    if (memory->is_released)
-        nested_memory_stop(shard, NULL);
-    return !memory->is_released;
+    if (UNLIKELY(nested_own_room_bytes(shard, used) <= 0) && nested_adds(command) &&
+        eviction_is_full(limit) && nested_total_room_bytes(shard, db) == 0)
+        memory->must_not_grow = true;
 }
 
 /* Frees some of the deleted values. Returns false if there were none. */
@@ -294,10 +304,10 @@ static void nested_review(struct shard *shard, struct nested_memory *memory) {
         left = MIN_OF(nested_own_room_bytes(shard, used), nested_total_room_bytes(shard, memory->db));
     } while (left < low_bytes && nested_free_garbage(shard));
     int64_t grown = memory->growth.reviewed_bytes = used - memory->growth.start_bytes;
-    bool adds_little = memory->growth.added_bytes * LOG_PER_ADDED_MAX < grown;
-    if (adds_little && left < low_bytes && grown > low_bytes / 2)
+    bool may_release = !memory->may_run_away && memory->growth.added_bytes * LOG_PER_ADDED_MAX < grown;
+    if (may_release && left < low_bytes && grown > low_bytes / 2)
         nested_release(shard);
-    else if (!adds_little && left <= 0 && grown > REVIEW_STEP_BYTES)
+    else if (!may_release && left <= 0 && grown > REVIEW_STEP_BYTES)
         nested_memory_stop(shard, NULL);
 }
 
@@ -313,8 +323,4 @@ void nested_memory_after(struct shard *shard, const struct command *command, boo
         nested_memory_stop(shard, NULL);
     else if (UNLIKELY(used - growth->start_bytes > growth->reviewed_bytes + REVIEW_STEP_BYTES))
         nested_review(shard, memory);
-    /* Under an undo log, promoted values cannot return to their store. */
-    if (memory->has_guard && UNLIKELY(memory->guard.cold_bytes > memory->limit->ceiling_bytes / 2) &&
-        memory->cause == NULL)
-        nested_release(shard);
 }

@@ -7,14 +7,11 @@
  * A request that is not an attempt gets a guard (undo_log.h) at its first write or message. An attempt that passes the
  * ceiling fails instead, and its retry decides, which stops all shards and has a guard.
  *
- * A guard is *released*, which keeps the writes so far, in two cases. They stay even if the request is stopped later,
- * and its error says so:
+ * A guard cannot cover a command such as FLUSHALL, nor more old values than fit below the ceiling, as when a request
+ * deletes a million keys. A request whose rest is finite is then *released*: it keeps its writes, and runs to its end
+ * unchecked. One that *may run away*, because a script can still add data in a loop, is stopped before that step.
  *
- *   - before a command that a rollback cannot undo, such as FLUSHALL;
- *   - if the request adds little, but the old values in its undo log take much, as when it deletes a million keys.
- *
- * An unchecked script that turns out to handle large values is checked from then on. It counts as released if it has
- * written by then.
+ * An unchecked script that turns out to handle large values is checked from then on, if it can still be undone.
  *
  * The state lives on the stack of the thread that runs the request. The caller holds the shard's baton. */
 #pragma once
@@ -33,12 +30,12 @@ struct nested_memory {
     struct exec *x;     /* of the EXEC, or of a script outside one */
     size_t reply_bytes; /* the length of its output at the start */
     enum nested_memory_mode mode;
-    bool lacks_room; /* see keys_lack_room */
-    bool was_full;   /* of an EXEC: its scripts must not add data. As in Redis, that is decided once. */
+    bool lacks_room;         /* see keys_lack_room */
+    bool was_admitted;       /* of an EXEC: its scripts may add data. As in Redis, that is decided once. */
+    bool may_run_away;       /* set by the caller, for the running command and the later ones */
     bool has_lasting_change; /* of something other than keys, such as a library's variables */
     bool must_not_grow;      /* it has written at the ceiling, so it is kept only if it frees as much */
     bool has_guard;          /* `guard` is valid */
-    bool is_released;        /* writes have been kept, so there will be no guard */
     const char *cause;       /* why the request has been stopped, as an error line; else NULL */
     size_t
         handled_bytes; /* of a script: its replies, and the arguments of its writes while it is unchecked */
@@ -64,8 +61,9 @@ void nested_memory_end(struct nested_memory *memory, struct exec *x);
 /* Call after a wait, in which other commands have changed the shard's memory usage by `bytes`. */
 void nested_memory_exclude(struct shard *shard, int64_t bytes);
 
-/* Call before a write of an unchecked script, whose handler has `x`. The arguments are those of the write. */
-void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv, bool has_written);
+/* Call before a write of an unchecked script that can still be undone, whose handler has `x`. The arguments are those
+ * of the write. */
+void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv);
 
 /* engine_ops.room_bytes and claim_bytes, for any command. */
 uint64_t nested_memory_room_bytes(void *ctx, int db, uint64_t allocated_bytes);
@@ -85,7 +83,7 @@ void nested_memory_stop(struct shard *shard, const char *cause);
 /* Call before each command of a request that is not an attempt. Returns the guard that must cover it, or NULL. */
 struct undo *nested_memory_guard(struct shard *shard, const struct command *command);
 
-/* Call around a covered command, after its keys have been saved. If the first returns false, the request has been
- * stopped, and the command must not run. `is_refused`: the handler has replied with an OOM error. */
-bool nested_memory_before(struct shard *shard, const struct command *command, int db) ATTR_MUST_USE;
+/* Call around a covered command, after its keys have been saved. `is_refused`: the handler has replied with an OOM
+ * error. */
+void nested_memory_before(struct shard *shard, const struct command *command, int db);
 void nested_memory_after(struct shard *shard, const struct command *command, bool is_refused);

@@ -224,8 +224,9 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
     struct nested_memory *memory = shard->run->nested_memory;
     if ((command->flags & CMD_WRITE) && memory->mode == NESTED_MEMORY_UNCHECKED &&
-        memory_limits_is_any_set(shard))
-        nested_memory_note_write(run->x, argc, argv, run->has_written);
+        memory_limits_is_any_set(shard) &&
+        (run->x->undo != NULL || !(run->has_written || run->x->is_in_exec)))
+        nested_memory_note_write(run->x, argc, argv);
     if (UNLIKELY(run->repl != EFFECT_SINK_ALL) && effect_is_wanted(&shard->engine) &&
         (command->flags & CMD_WRITE))
         note_unpropagated_write(shard->server, &call);
@@ -392,7 +393,7 @@ static bool scripting_pass_gate(struct shard *shard, const struct script_run *ru
 /* True if the script's EXEC began while the script's limit was not full. */
 static bool scripting_is_admitted_with_exec(struct shard *shard, const struct exec *x) {
     const struct nested_memory *memory = x->is_in_exec ? shard->run->nested_memory : NULL;
-    return memory != NULL && memory->mode == NESTED_MEMORY_CHECKED && !memory->was_full &&
+    return memory != NULL && memory->was_admitted &&
            memory_limits_of(shard, x->db) == memory_limits_of(shard, memory->x->db);
 }
 
@@ -525,8 +526,10 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         x->engine->work.query_ns = 0;
     script_wait_begin(shard, x);
     struct nested_memory memory;
-    bool adds_little = call->text != NULL && call->text->adds_little && !shard->scripting->run.is_full;
+    enum script_growth growth = call->text != NULL ? call->text->growth : SCRIPT_GROWTH_ENDLESS;
+    bool adds_little = growth == SCRIPT_GROWTH_LITTLE && !shard->scripting->run.is_full;
     nested_memory_begin(&memory, x, adds_little ? NESTED_MEMORY_UNCHECKED : NESTED_MEMORY_CHECKED);
+    memory.may_run_away = growth == SCRIPT_GROWTH_ENDLESS;
     run->spare_bytes = scripting_spare_bytes(shard);
     size_t reply_at = x->out->buf->len;
     shard->scripting->busy.script = run;
@@ -655,6 +658,15 @@ static uint32_t scripting_flags(struct shard *shard, const struct command *comma
         return 0;
     const struct script_text *text = scripting_find(shard, command, argv);
     return text ? text->flags : 0;
+}
+
+bool scripting_may_run_away(struct shard *shard, const struct command *command, const struct bytes *argv) {
+    if (command->group != GROUP_SCRIPTING || !(command->flags & CMD_MAY_WRITE) ||
+        (scripting_flags(shard, command, argv) & SCRIPT_NO_WRITES))
+        return false;
+    const struct script_text *text =
+        command_has(command, TRAIT_CALLS_FUNCTION) ? NULL : scripting_find(shard, command, argv);
+    return text == NULL || text->growth == SCRIPT_GROWTH_ENDLESS;
 }
 
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv) {

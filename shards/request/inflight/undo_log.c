@@ -186,7 +186,7 @@ static void undo_restore_keys(struct undo *undo) {
         x.db = key->db;
         if (key_open_write(&x, undo_name(key), &kv))
             key_delete(&kv);
-        if (x.engines != NULL) /* a stopped shard may have indexed the new value during txn_global_yield */
+        if (undo->is_guard && x.lent == NULL) /* a query or txn_global_yield may have indexed the new value */
             effect_signal_modified(&kv);
     }
     for (struct undo_key *key = undo->last; key != NULL; key = key->older) {

@@ -31,8 +31,10 @@
 #include "core/config/sections/compression.h"
 #include "core/config/sections/testing.h"
 #include "core/exec/databases.h"
+#include "core/value/entry_undo.h"
 #include "core/value/hash.h"
 #include "shards/request/gate/gate.h"
+#include "shards/request/inflight/undo_log.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
@@ -116,12 +118,12 @@ static bool ops_may_rebuild(struct cold_compressor *cold, const struct entry *e)
                                 (entry_type(e) == VALUE_HASH && hash_shared_name_bytes(e) != 0));
 }
 
-/* An attempt's undo log, or a task of another request, may point into the value. */
+/* An undo log, or a task of another request, may point into the value. A guard keeps the old stub instead. */
 static void ops_compress_key(struct cold_compressor *cold, struct engine *engine,
                              const struct evict_victim *key) {
     struct compressor *c = compressor_of(cold);
     struct shard *shard = c->shard;
-    if (shard_runner(shard)->run->undo != NULL ||
+    if (undo_is_attempt(shard_runner(shard)->run->undo) || entry_undo_is_recording(key->entry) ||
         (key_locks_has_queue(&shard->locks, key->hash) &&
          !key_locks_is_held_by(&shard->locks, key->hash, shard->run->holder)))
         return;
@@ -130,7 +132,8 @@ static void ops_compress_key(struct cold_compressor *cold, struct engine *engine
 
 static struct entry *ops_compress_lent(struct cold_compressor *cold, int db, struct entry *e) {
     struct compressor *c = compressor_of(cold);
-    if (c->shard->run->undo != NULL || !cold->keyspace.is_enabled || !compressor_suits(c, e, entry_bytes(e)))
+    if (undo_is_attempt(c->shard->run->undo) || entry_undo_is_recording(e) || !cold->keyspace.is_enabled ||
+        !compressor_suits(c, e, entry_bytes(e)))
         return NULL;
     struct entry *stub = compressor_make_stub(c, db, e);
     if (stub != NULL)

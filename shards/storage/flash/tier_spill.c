@@ -30,9 +30,11 @@
 #include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/exec/databases.h"
+#include "core/value/entry_undo.h"
 #include "core/value/hash.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
+#include "shards/request/inflight/undo_log.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
@@ -649,11 +651,12 @@ void tier_spill__note_unplanned(struct tier *tier, const struct keyspace *ks, co
     mem_exemption_add(&tier->spill.promoted, counted);
 }
 
-/* Moves a value, unless another request has its lock. */
+/* Moves a value, unless another request has its lock, or a guard records its changes. */
 static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
     struct shard *shard = tier->shard;
     struct evict_victim victim = spill_find_noted(&shard->engine, key);
-    if (victim.entry == NULL || spill_verdict(tier, memory_limits_of(shard, victim.db)) > SPILL_WAIT ||
+    if (victim.entry == NULL || entry_undo_is_recording(victim.entry) ||
+        spill_verdict(tier, memory_limits_of(shard, victim.db)) > SPILL_WAIT ||
         tier_write__is_over_limit(tier) ||
         (key_locks_has_queue(&shard->locks, key.hash) &&
          !key_locks_is_held_by(&shard->locks, key.hash, shard->run->holder)))
@@ -670,7 +673,7 @@ void tier_spill__within_request(struct tier *tier) {
     uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     uint64_t bytes = tier->spill.unplanned_bytes * shard->server->shard_count;
     size_t count = tier->spill.unplanned.count;
-    if (limit == 0 || runner->run->undo != NULL || count < 2 * SPILL_UNPLANNED_KEPT ||
+    if (limit == 0 || undo_is_attempt(runner->run->undo) || count < 2 * SPILL_UNPLANNED_KEPT ||
         tier__is_loading(tier) || bytes < MAX_OF(limit / MEMORY_OVERRUN_DIVISOR, MEMORY_OVERRUN_BYTES_MIN))
         return;
     if (shard_stops_all(shard)) {

@@ -325,6 +325,9 @@ def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, for
     client = fill(server, len(keys), value, prefix)
     with growth_below(server, 100 * MIB):
         assert run_on_each_key(client, form, keys, "SETRANGE", "x") == len(keys) * len(value)
+    runaway = "for _, key in ipairs(ARGV) do redis.call('SETRANGE', key, 0, 'y') end redis.call('SETBIT', 'bits', 4e9, 1)"
+    with growth_below(server, 100 * MIB):
+        assert "Nothing was changed" in client("EVAL", runaway, 0, *keys)
     assert all(client("GET", key) == b"x" + value[1:] for key in keys)
 
 

@@ -151,6 +151,7 @@ TOO_LARGE = {
     "computed keys": [("EVAL", JOB + "redis.call('PUBLISH', 'c', 1) for i = 1, 1e9 do redis.call('SET', i, ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(300))],
     "a script without loops": [("EVAL", "local s = redis.call('GET', KEYS[4]) " + JOB + "redis.call('APPEND', KEYS[4], s) " * 9, 4, "{a}jobs", "z", "{a}doc", "{a}string")],
     "many short scripts": multi(*CHANGES, *[("EVAL", "redis.call('SET', KEYS[2], redis.call('GET', KEYS[1]))", 2, "{a}string", i) for i in range(9)]),
+    "a query": [("EVAL", JOB + "redis.call('FT.SEARCH', 'i', '*') redis.call('INFO') while true do redis.call('APPEND', 's', ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(30000))],
     "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e7))", 3, "{a}jobs", "z", "{a}doc")],
 }
 
@@ -180,12 +181,20 @@ def test_a_transaction_or_script_that_would_pass_the_ceiling_changes_nothing(new
     assert client.pipeline("DEBUG LOADAOF", "DEBUG DIGEST") == ["OK", digest]
 
 
-def test_writes_that_cannot_be_undone_are_reported(new_server):
-    client = new_server(shards=2, args={"maxmemory": "8mb"}).client()
-    assert "cannot be undone" in client.pipeline(*multi("FLUSHALL", "SET a 1", "SETBIT b 900000000 1", "DEL a"))[-1]
-    assert client.do("KEYS *") == [b"a"]
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_request_that_cannot_be_undone_runs_to_its_end_unless_it_could_run_away(new_server, shards):
+    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
+    late = "redis.call('SET', KEYS[1], 1) local s = ARGV[1] " + "s = s .. s " * 10 + "redis.call('SET', KEYS[2], s) return redis.call('DEL', KEYS[2])"
+    for request in (multi("FLUSHALL", "SET a 1", "SETBIT b 400000000 1", *script("redis.call('SET', 'a', 1)"), "DEL b"), [("EVAL", late, 2, "a", "b", bytes(45000))],
+                    script("redis.call('SWAPDB', 0, 1) redis.call('SET', 'a', 1) redis.call('SETBIT', 'b', 4e8, 1) redis.call('DEL', 'b')")):
+        assert "OOM" not in str(client.pipeline("FLUSHALL", *request)) and client.do("KEYS *") == [b"a"]
+    loop = "for i = 1, 1e9 do redis.call('SET', i, ('x'):rep(9999)) end"
+    for request in script("redis.call('DEL', 'a') redis.pcall('FLUSHALL') " + loop), multi("FLUSHDB", *script(loop)), multi("DEL a", "CONFIG REWRITE", *script(loop)):
+        reply = client.pipeline(*request)[-1]
+        assert "cannot be undone" in reply and "Nothing was changed" in reply and client.do("KEYS *") == [b"a"]
+    assert client.pipeline(*multi(*script(loop.replace("1e9", "9")), "FLUSHALL", "SET a 1"))[-1] == [None, "OK", "OK"]
     client(*library("l", "local n = 0 redis.register_function('f', function() n = n + 1 redis.call('DEL', 'a') redis.call('SETBIT', 'b', 9e8, 1) end)"))
-    for request in ["FCALL f 0"], multi("CONFIG SET hz 11", "DEL a", "SETBIT b 900000000 1"):
+    for request in ["FCALL f 0"], multi("CONFIG SET hz 11", "DEL a", "SETBIT b 900000000 1"), multi(library("m", "redis.register_function('g', function() end)"), "FCALL f 0"):
         assert "No key was changed" in client.pipeline(*request)[-1] and client.do("KEYS *") == [b"a"]
 
 
@@ -193,7 +202,9 @@ def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
     client = new_server(shards=2, args=DEBUG | {"db-maxmemory": "9 1mb noeviction"}).client()
     client.do("DEBUG POPULATE 10000 k 500")
     leave_free(client, MB // 4)
-    assert client("EVAL", "for i = 0, 9999 do redis.call('EXPIRE', 'k:' .. i, 100) end return redis.call('SET', 'done', 1)", 0) == "OK"
+    expire = "for i = 0, 9999 do redis.call('EXPIRE', 'k:' .. i, 100) end "
+    assert "Nothing was changed" in client("EVAL", expire + "while true do redis.call('RPUSH', 'l', ARGV[1]) end", 0, bytes(9999))
+    assert client.pipeline("TTL k:0", *script(expire + "return redis.call('SET', 'done', 1)")) == [-1, "OK"]
 
 
 @pytest.mark.parametrize("shards", [1, 4])
