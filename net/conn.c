@@ -89,6 +89,16 @@ bool conn_is_finished(const struct conn *conn) {
     return is_input_done && !conn->is_reading && reply_order_is_idle(&conn->order);
 }
 
+bool conn_try_leave(struct conn *conn) {
+    if (conn->host->try_leave == NULL || conn->host->try_leave(conn))
+        return true;
+    if (!conn->close_after_reply)
+        conn->close_reason = CONN_CLOSED_BY_PEER;
+    conn->close_after_reply = conn->is_blocked = true;
+    conn->postponement = CONN_NOT_POSTPONED;
+    return false;
+}
+
 /* Called whenever the peer may have left or the last command may have finished (I3). */
 void conn_check_end(struct conn *conn) {
     if (LIKELY(!conn_has_peer_left(conn)) || conn->is_reading || conn->close_asap)
@@ -96,7 +106,8 @@ void conn_check_end(struct conn *conn) {
     conn->is_abandoned = true;
     if (conn->host->on_abandoned)
         conn->host->on_abandoned(conn);
-    if (conn_is_finished(conn) && conn_is_drained(conn) && !io_stream_has_sent(&conn->stream))
+    if (conn_is_finished(conn) && conn_try_leave(conn) && conn_is_drained(conn) &&
+        !io_stream_has_sent(&conn->stream))
         conn_close(conn, CONN_CLOSED_BY_PEER);
     else
         conn_schedule_flush(conn); /* the flush closes it */

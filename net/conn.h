@@ -75,6 +75,7 @@ struct conn_pipeline {
     bool may_spread;     /* the pipeline is short, and may need another shard from the current window on */
     bool has_kept_place; /* a long command has been routed without a wait */
     bool is_retracted;   /* the host has taken back all its commands, and refuses the next one */
+    bool is_throttled;   /* writes had to wait for the server when it began */
     int64_t excess_work; /* how slow the pipeline has been (shards/runtime/turn.h) */
 };
 
@@ -146,6 +147,9 @@ struct conn_host {
     void (*on_closing)(struct conn *conn);
     /* The peer has left (conn_has_peer_left): cancels any blocking command. May be NULL, or repeated. */
     void (*on_abandoned)(struct conn *conn);
+    /* The connection's last command has been answered, and it is going to close. Returns false if that must wait until
+     * conn_resume. May be NULL, or repeated. */
+    bool (*try_leave)(struct conn *conn);
     /* RESET: the host clears its state for the connection. May be NULL. */
     void (*on_reset)(struct conn *conn);
     /* The connection has begun or ended MONITOR; may be NULL. */

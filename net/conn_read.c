@@ -479,6 +479,8 @@ void conn_resume(struct conn *conn) {
     conn->is_reading = true;
     conn_read_query(conn);
     conn->is_reading = false;
+    if (UNLIKELY(conn->close_after_reply)) /* see conn_host.try_leave */
+        conn_schedule_flush(conn);
     conn_apply_backpressure(conn);
     conn_end_reading(conn);
 }

@@ -12,6 +12,9 @@ void conn_check_gone(struct conn *conn);
 /* True when the peer has left and every command that will ever run has been answered. */
 bool conn_is_finished(const struct conn *conn);
 
+/* Asks conn_host.try_leave. If that refuses, the connection is blocked, and runs no more commands. */
+bool conn_try_leave(struct conn *conn);
+
 /* If the peer has left, cancels a blocking command, and closes the connection once all is executed and sent. */
 void conn_check_end(struct conn *conn);
 

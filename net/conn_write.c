@@ -130,7 +130,7 @@ static void conn_discard_output(struct conn *conn) {
 
 /* The peer has left: schedules the close once all is executed. Returns true if output is being discarded. */
 ATTR_COLD static bool conn_prepare_close(struct conn *conn) {
-    if (!conn->close_after_reply && conn_is_finished(conn)) {
+    if (conn_is_finished(conn) && conn_try_leave(conn) && !conn->close_after_reply) {
         conn->close_after_reply = true;
         conn->close_reason = CONN_CLOSED_BY_PEER;
     }
@@ -180,7 +180,8 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     if (!is_discarding && !io_stream_can_send(&conn->stream))
         return io_stream_has_sent(&conn->stream);
     if (conn_is_output_empty(conn))
-        return conn->close_after_reply && reply_order_is_idle(&conn->order) && !conn_try_close(conn);
+        return conn->close_after_reply && reply_order_is_idle(&conn->order) && conn_try_leave(conn) &&
+               !conn_try_close(conn);
     if (may_wait && conn_should_delay_send(conn))
         return true;
     conn->delay.until_position = 0;

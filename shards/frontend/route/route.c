@@ -519,10 +519,17 @@ bool route_is_migrate(const struct conn *conn, const struct command *command) {
     return multi_executed(conn, command) && migration_is_migrate_exec(conn);
 }
 
+static bool route_changes_subscriptions(const struct conn *conn, const struct command *command) {
+    return route_is_push(command) || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
+}
+
 /* Returns true after suspending the connection, if the gate makes its command wait. */
 static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     const struct command *command = parsed->command;
-    struct gate_request request = route_wait_gate_request(shard, parsed);
+    if (!conn_is_in_short_pipeline(conn))
+        shard->host.window.pipeline->is_throttled = gate_request_has_backpressure(shard);
+    struct gate_request request = route_wait_gate_request(shard, conn, parsed);
+    request.added_flags |= route_changes_subscriptions(conn, command) ? CMD_PUBSUB : 0;
     request.queue = multi_executed(conn, command);
     request.ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command);
     request.is_solo = solo_exempts(shard, conn, parsed);
@@ -532,8 +539,8 @@ static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const st
 /* Returns true after suspending the connection, if its command would change a subscription while a transaction counts
  * the subscribers (publish_txn.h). */
 static bool route_waits_for_publisher(struct shard *shard, struct conn *conn, const struct command *command) {
-    bool is_change = route_is_push(command) || (command->id == COMMAND_RESET && conn_is_subscribed(conn));
-    return UNLIKELY(is_change) && !multi_should_queue(conn, command) && publish_txn_postpone(shard, conn);
+    return UNLIKELY(route_changes_subscriptions(conn, command)) && !multi_should_queue(conn, command) &&
+           publish_txn_postpone(shard, conn);
 }
 
 /* Counts an accepted command and measures it for COMMANDLOG. */

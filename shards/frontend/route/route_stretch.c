@@ -22,6 +22,7 @@
 #include "shards/execute/scripts/scripting.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/audience.h"
+#include "shards/frontend/route/event_topics.h"
 #include "shards/frontend/route/pipeline_reader.h"
 #include "shards/frontend/route/prefetch.h"
 #include "shards/frontend/route/route.h"
@@ -38,6 +39,7 @@
 #include "shards/storage/memory/memory_limits.h"
 
 enum { STRETCH_TRIAL_COMMANDS = 256 }; /* see route_stretch_look_ahead */
+enum { STRETCH_BEGUN_OFFSET = 1 };     /* the first_offset of a stretch whose first command has run */
 
 /* What a command, or an EXEC with its commands, means to its pipeline. */
 enum stretch_trait {
@@ -250,8 +252,9 @@ static void stretch_add(struct stretch_search *search, const struct conn_request
 }
 
 /* Looks through the pipeline from a command of the current window, and records the result in the connection. Returns
- * true if a command may wait. */
-static bool stretch_find(struct shard *shard, struct conn *conn, const struct conn_request *first) {
+ * true if a command may wait. With `has_begun`, the search begins as if a command on data had come before. */
+static bool stretch_find(struct shard *shard, struct conn *conn, const struct conn_request *first,
+                         bool has_begun) {
     struct shard_conn *state = shard_conn_of(conn);
     struct stretch_search search = {.shard = shard,
                                     .conn = conn,
@@ -260,7 +263,9 @@ static bool stretch_find(struct shard *shard, struct conn *conn, const struct co
                                                       memory_limits_is_any_set(shard),
                                     .db = multi_db(conn),
                                     .is_queueing = state->is_queueing,
-                                    .has_old_queue = state->is_queueing};
+                                    .has_old_queue = state->is_queueing,
+                                    .found.first_offset = has_begun ? STRETCH_BEGUN_OFFSET : 0,
+                                    .has_data = has_begun};
     struct pipeline_reader reader;
     pipeline_reader_init(&reader, conn, first);
     for (const struct conn_request *p; (p = pipeline_reader_next(&reader)) != NULL; search.command_count++) {
@@ -281,16 +286,21 @@ static bool stretch_find(struct shard *shard, struct conn *conn, const struct co
     return search.has_any_wait;
 }
 
+/* False if the connection or the server has done more for a routed command than a retraction can undo. */
+static bool stretch_may_retract(const struct shard *shard, const struct conn *conn) {
+    const struct shard_conn *state = shard_conn_of(conn);
+    return !state->is_asking && !state->can_receive_pushes && conn->input.short_reads == 0 &&
+           shard->large_request_bytes > CONN_SHORT_PIPELINE_BYTES &&
+           atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
+}
+
 /* Takes back the commands before the current window, if none has had an effect, and at most once per connection. */
 static void stretch_try_retract(struct shard *shard, struct conn *conn) {
     struct shard_conn *state = shard_conn_of(conn);
     struct conn_window *window = &conn->host->window;
     uint64_t count = conn->activity.commands - window->pipeline->commands_before;
     if (state->route.has_retracted || !conn_is_in_short_pipeline(conn) || state->solo != NULL ||
-        state->is_asking || state->can_receive_pushes || conn->input.short_reads != 0 ||
-        shard->large_request_bytes <= CONN_SHORT_PIPELINE_BYTES ||
-        atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) != 0 ||
-        !outbox_try_retract(shard, conn, count))
+        !stretch_may_retract(shard, conn) || !outbox_try_retract(shard, conn, count))
         return;
     conn->activity.commands -= count;
     conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, -count);
@@ -314,7 +324,18 @@ static bool stretch_is_unknown(const struct conn *conn) {
            (window->count > 1 || window->pipeline->unparsed.len != 0 || conn_is_in_short_pipeline(conn));
 }
 
-ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct conn *conn) {
+/* Runs the rest of a stretch that has begun as a local solo, unless it has an audience, for which no solo can wait. */
+static void stretch_continue(struct shard *shard, struct conn *conn, unsigned needs) {
+    struct shard_conn_route *route = &shard_conn_of(conn)->route;
+    if (audience_matters(shard, (needs | route->later_kinds) & ~(unsigned)AUDIENCE_EXEC)) {
+        route->stretch.first_offset = conn_input_offset_after(conn, conn->host->window.requests);
+        return;
+    }
+    solo_begin_local(shard, conn, &route->stretch);
+    route->stretch = (struct shard_conn_stretch){};
+}
+
+ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct conn *conn, unsigned needs) {
     struct shard_conn_route *route = &shard_conn_of(conn)->route;
     struct conn_window *window = &conn->host->window;
     if (route->stretch.last_offset != 0 &&
@@ -322,8 +343,13 @@ ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct c
         route_stretch_forget(conn); /* the stretch's commands have been refused */
     route->has_seen_ahead &= conn_is_in_short_pipeline(conn);
     bool may_wait_ahead = !route->has_seen_ahead && script_wait_is_possible(shard);
-    if ((stretch_is_unknown(conn) && stretch_find(shard, conn, window->requests)) || may_wait_ahead)
+    bool has_run_here = conn_is_in_short_pipeline(conn) && route->iteration != shard->iteration &&
+                        conn->is_authenticated; /* I4 */
+    if ((stretch_is_unknown(conn) && stretch_find(shard, conn, window->requests, has_run_here)) ||
+        may_wait_ahead)
         stretch_try_retract(shard, conn);
+    if (route->stretch.first_offset == STRETCH_BEGUN_OFFSET)
+        stretch_continue(shard, conn, needs);
     for (int i = 0; (route->stretch.last_offset != 0 || may_wait_ahead) && i < window->count; i++)
         window->requests[i].is_simple = false;
     bool has_later = window->pipeline->is_short && window->pipeline->unparsed.len != 0;
@@ -337,7 +363,7 @@ unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsign
     if (!(needs & (PREFETCH_NEEDS_ROUTING | PREFETCH_NEEDS_TIMING)) && !route->looks_ahead &&
         conn->activity.commands > STRETCH_TRIAL_COMMANDS)
         return 0;
-    return stretch_check_window(shard, conn);
+    return stretch_check_window(shard, conn, needs);
 }
 
 void route_stretch_forget(struct conn *conn) {
@@ -356,7 +382,7 @@ static bool stretch_may_begin_at(const struct command *command) {
 static bool stretch_awaits_gate(struct shard *shard, struct conn *conn, const struct conn_request *p) {
     if (gate_is_open(shard) || command_has(p->command, TRAIT_BLOCKING_POP))
         return false;
-    struct gate_request request = route_wait_gate_request(shard, p);
+    struct gate_request request = route_wait_gate_request(shard, conn, p);
     request.is_ahead = true;
     request.ignores_moving_keys = shard_conn_of(conn)->migrate_job != NULL;
     struct buf error = {};
@@ -395,7 +421,7 @@ ATTR_NOINLINE static bool stretch_waits_ahead(struct shard *shard, struct conn *
 
 /* A script that becomes slow while a pipeline is being routed is not waited for, as if it had become so just after. An
  * ordered command may always wait, because no data follows it outside a stretch. A command that runs in a solo does not
- * wait ahead, or it would miss that solo each time. */
+ * wait ahead, or it would miss that solo each time. Nor does an EXEC with an administrative command. */
 bool route_stretch_waits_for_server(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                                     const struct request *request, bool is_busy) {
     const struct command *command = parsed->command;
@@ -408,7 +434,7 @@ bool route_stretch_waits_for_server(struct shard *shard, struct conn *conn, cons
     if (!route_wait_would_interrupt(conn, parsed) || state->route.has_seen_ahead ||
         LIKELY(gate_is_open(shard) && !script_wait_is_possible(shard)) || is_busy || state->solo != NULL ||
         solo_exempts(shard, conn, parsed) || !stretch_may_begin_at(command) ||
-        multi_should_queue(conn, command))
+        multi_should_queue(conn, command) || (multi_flags(conn, command) & CMD_ADMIN))
         return false;
     state->route.has_seen_ahead = !stretch_waits_ahead(shard, conn, parsed);
     return !state->route.has_seen_ahead;
@@ -466,14 +492,21 @@ bool route_stretch_refuses(const struct conn *conn, const struct conn_request *p
     return true;
 }
 
+/* For a window of simple commands on the slow path: true if it must be looked through nevertheless. */
+static bool stretch_must_be_found(struct shard *shard, const struct conn *conn) {
+    if (conn->host->window.pipeline->unparsed.len != 0 && stretch_is_unknown(conn) &&
+        (!stretch_may_retract(shard, conn) || event_topics_matter(shard)))
+        return true;
+    return UNLIKELY(memory_limits_is_any_set(shard)) && stretch_is_unknown(conn) &&
+           !eviction_has_headroom(memory_limits_of(shard, multi_db(conn)), 0);
+}
+
 bool route_stretch_postpone(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct request *request) {
     if (solo_includes(conn, parsed))
         return solo_postpone(shard, conn);
-    /* A window of simple commands comes here only if memory is short. */
-    if (UNLIKELY(memory_limits_is_any_set(shard)) && stretch_is_unknown(conn) &&
-        !eviction_has_headroom(memory_limits_of(shard, multi_db(conn)), 0))
-        (void)stretch_find(shard, conn, parsed);
+    if (stretch_must_be_found(shard, conn))
+        (void)stretch_find(shard, conn, parsed, false);
     return UNLIKELY(shard_conn_of(conn)->route.stretch.last_offset != 0) &&
            stretch_begin(shard, conn, parsed, request);
 }

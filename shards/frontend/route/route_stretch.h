@@ -14,7 +14,8 @@
  * (route_stretch_txn.h), and otherwise as a solo (solo.h).
  *
  * A command may also have to wait for the server: for a slow script (script_wait.h), or at the gate. Holding up the
- * others would prolong that. So its pipeline waits *ahead*, before its first command on data.
+ * others would prolong that. So its pipeline waits *ahead*, before its first command on data. Backpressure that begins
+ * later lets it finish.
  *
  * Only on the own thread of the connection's shard. */
 #pragma once
@@ -28,7 +29,7 @@
  * Looking into later windows parses them twice, which GET and SET cannot afford. So a pipeline that begins with a whole
  * window of such commands is looked through only among a connection's first few hundred commands, or once one of its
  * commands has had to wait. The earlier commands of that pipeline have not been sent yet. They are *retracted*, and the
- * pipeline begins again. */
+ * pipeline begins again. With one shard or a shard port they have run, and the rest follows as a local solo. */
 unsigned route_stretch_look_ahead(struct shard *shard, struct conn *conn, unsigned needs);
 
 /* Call for an admitted command that has passed the gate. Returns true after suspending the connection, if the command

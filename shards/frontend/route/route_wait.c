@@ -3,6 +3,7 @@
 
 #include "shards/execute/multi/multi.h"
 #include "shards/execute/scripts/scripting.h"
+#include "shards/frontend/route/solo.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/runtime/shard.h"
 #include "shards/search/definitions/definitions.h"
@@ -62,16 +63,25 @@ bool route_wait_for_earlier(struct shard *shard, struct conn *conn, const struct
            route_may_overtake_events(shard, conn, parsed, command);
 }
 
+/* True if the command's short pipeline has begun before backpressure did. */
+static bool route_wait_is_under_way(const struct conn *conn, const struct conn_request *parsed) {
+    if (solo_includes(conn, parsed))
+        return !solo_is_throttled(conn);
+    return conn_is_in_short_pipeline(conn) && !conn->host->window.pipeline->is_throttled;
+}
+
 /* While a script or file operation delays the server (health.h), further scripts wait like writes. Read-only scripts
  * that kept overlapping would never let the writes resume. */
-struct gate_request route_wait_gate_request(const struct shard *shard, const struct conn_request *parsed) {
+struct gate_request route_wait_gate_request(const struct shard *shard, const struct conn *conn,
+                                            const struct conn_request *parsed) {
     const struct command *command = parsed->command;
     bool prolongs_delay = command->group == GROUP_SCRIPTING && !(command->flags & CMD_ALLOW_BUSY) &&
                           health_delay_since_ms(shard->server) != 0;
     return (struct gate_request){.command = command,
                                  .argc = parsed->argc,
                                  .argv = parsed->argv,
-                                 .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0};
+                                 .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0,
+                                 .is_under_way = route_wait_is_under_way(conn, parsed)};
 }
 
 bool route_wait_unwatches(const struct command *command) {

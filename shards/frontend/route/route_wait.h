@@ -34,8 +34,9 @@ bool route_wait_is_ordered(const struct conn *conn, const struct command *comman
 bool route_wait_for_earlier(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command);
 
-/* Describes the command to the gate, but for what depends on the state of its connection. */
-struct gate_request route_wait_gate_request(const struct shard *shard, const struct conn_request *parsed);
+/* Describes a command of the current pipeline to the gate, but for what the commands before it may change. */
+struct gate_request route_wait_gate_request(const struct shard *shard, const struct conn *conn,
+                                            const struct conn_request *parsed);
 
 /* True for the commands that make the connection forget its watched keys by message. */
 bool route_wait_unwatches(const struct command *command);

@@ -28,7 +28,7 @@
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
-#include "shards/request/waiting/intake_debt.h"
+#include "shards/request/waiting/intake.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
@@ -51,6 +51,7 @@ struct solo_part {
 
 struct solo {
     unsigned coordinator;
+    unsigned first_shard, part_count; /* all shards, or only the coordinator */
     bool is_shared;
     atomic_uint ungranted, in_round, unreleased; /* parts; the shard that takes one to 0 sends the message */
     struct message granted, round_ended, released;
@@ -60,6 +61,7 @@ struct solo {
     /* The coordinator's (I3). A connection's solo has been given up unless shard_conn.solo points to it. */
     struct conn *conn;
     struct shard_conn_stretch stretch;
+    bool is_throttled; /* conn_pipeline.is_throttled */
     enum solo_step step;
     uint64_t granted_ticks; /* 0: it has not begun to run */
     unsigned round_count;
@@ -104,13 +106,19 @@ static bool solo_yields(struct shard *shard, uint64_t finished_iteration) {
     return true;
 }
 
+/* A subscription that is being announced would take effect in the middle of the solo. */
+static bool solo_may_grant(const struct shard *shard) {
+    return shard->borrowers->active_count == 0 && link_is_empty(&shard->pubsub->announcing) &&
+           !client_pause_delays_solos(shard);
+}
+
 /* Step 2. `finished_iteration` is the last one in which this shard has resumed its connections. */
 static void solo_try_grant(struct shard *shard, uint64_t finished_iteration) {
     if (!solo_has_work(shard) || solo_first_part(shard)->is_granted || solo_yields(shard, finished_iteration))
         return;
     struct solo_part *part = solo_first_part(shard);
     shard->solos->rest_end_ticks = 0;
-    part->is_granted = shard->borrowers->active_count == 0 && !client_pause_delays_solos(shard);
+    part->is_granted = solo_may_grant(shard);
     client_pause_set_solo(shard, part->is_granted ? CLIENT_PAUSE_SOLO_GRANTED : CLIENT_PAUSE_SOLO_ASKED);
     if (part->is_granted && solo_count_down(shard, &part->solo->ungranted))
         shard_send(shard, part->solo->coordinator, &part->solo->granted);
@@ -246,26 +254,33 @@ static void solo_on_released([[maybe_unused]] struct shard *shard, struct messag
     mem_free(solo);
 }
 
-/* Step 1. */
-static struct solo *solo_ask(struct shard *shard, struct conn *conn, bool is_shared) {
-    unsigned count = shard->server->shard_count;
+static struct solo *solo_new(struct shard *shard, struct conn *conn, unsigned first_shard, unsigned count) {
     struct solo *solo = mem_zalloc_uncounted(sizeof *solo + count * sizeof *solo->parts);
     solo->coordinator = shard->index;
-    solo->is_shared = is_shared;
+    solo->first_shard = first_shard;
+    solo->part_count = count;
+    solo->is_throttled = conn->host->window.pipeline->is_throttled;
     atomic_init(&solo->ungranted, count);
     atomic_init(&solo->unreleased, count);
     solo->granted.run = solo_on_granted;
     solo->round_ended.run = solo_on_round_ended;
     solo->released.run = solo_on_released;
     solo->conn = conn;
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < count; i++)
         solo->parts[i] =
             (struct solo_part){.arrival = {solo_on_arrival}, .release = {solo_on_release}, .solo = solo};
-        outbox_add_callback(shard, i, &solo->parts[i].arrival, i, 0);
-    }
     conn->in_flight++; /* I3; for a shared solo too, so that a shutdown waits for it */
-    shard->solos->shared_count += is_shared;
     shard->engine.counters[COUNTER_solo_pipelines]++;
+    return solo;
+}
+
+/* Step 1. */
+static struct solo *solo_ask(struct shard *shard, struct conn *conn, bool is_shared) {
+    struct solo *solo = solo_new(shard, conn, 0, shard->server->shard_count);
+    solo->is_shared = is_shared;
+    for (unsigned i = 0; i < solo->part_count; i++)
+        outbox_add_callback(shard, i, &solo->parts[i].arrival, i, 0);
+    shard->solos->shared_count += is_shared;
     return solo;
 }
 
@@ -273,6 +288,23 @@ void solo_begin(struct shard *shard, struct conn *conn, const struct shard_conn_
     struct solo *solo = shard_conn_of(conn)->solo = solo_ask(shard, conn, false);
     solo->stretch = *stretch;
     solo_suspend(conn);
+}
+
+/* The open gate shows that this shard has granted no solo, so none of those in its queue is running. */
+void solo_begin_local(struct shard *shard, struct conn *conn, const struct shard_conn_stretch *stretch) {
+    if (!client_pause_try_grant_solo(shard))
+        return;
+    struct solo *solo = shard_conn_of(conn)->solo = solo_new(shard, conn, shard->index, 1);
+    solo->stretch = *stretch;
+    solo->step = SOLO_RUNNING;
+    solo->granted_ticks = cycles_now();
+    solo->parts->is_granted = true;
+    link_push_front(&shard->solos->parts, &solo->parts->link); /* I1 */
+    turn_reset_excess(&shard_conn_of(conn)->turn);
+}
+
+bool solo_is_throttled(const struct conn *conn) {
+    return shard_conn_of(conn)->solo->is_throttled;
 }
 
 bool solo_includes(const struct conn *conn, const struct conn_request *parsed) {
@@ -324,12 +356,9 @@ bool solo_postpone_change(struct shard *shard, struct conn *conn, const struct c
 }
 
 bool solo_postpone_leaving(const struct shard *shard, struct conn *conn) {
-    if (!solo_has_work(shard) || !solo_first_part(shard)->is_granted || !conn_is_subscribed(conn) ||
-        conn->is_blocked || conn_is_closing(conn) || busy_is_any(shard->server))
+    if (!solo_has_work(shard) || !solo_first_part(shard)->is_granted || busy_is_any(shard->server))
         return false;
     conn_suspend(conn, SUSPEND_SOLO);
-    conn->is_blocked = true;
-    intake_debt_note_leaving(conn);
     return true;
 }
 
@@ -369,8 +398,8 @@ static void solo_end(struct shard *shard, struct solo *solo) {
     }
     solo->step = SOLO_ENDING;
     solo->run_ticks = solo->granted_ticks != 0 ? cycles_now() - solo->granted_ticks : 0;
-    for (unsigned i = 0; i < shard->server->shard_count; i++)
-        outbox_add_callback(shard, i, &solo->parts[i].release, i, 0);
+    for (unsigned i = 0; i < solo->part_count; i++)
+        outbox_add_callback(shard, solo->first_shard + i, &solo->parts[i].release, i, 0);
     outbox_push(shard);
     outbox_notify(shard);
 }

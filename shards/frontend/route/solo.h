@@ -10,7 +10,8 @@
  *      before it grants the next.
  *
  * A solo is over when its last command has its place in the serial order. It ends early if its connection blocks, is
- * paused or closes, or if it proves slow (I6 and I7 of turn.h). While a script is busy, it holds nobody back.
+ * paused or closes, or if it proves slow (I6 and I7 of turn.h). While a script is busy, it holds nobody back. A *local*
+ * solo skips the first two steps, and closes only its coordinator's gate.
  *
  * While keyspace events are on, a barrier follows step 2. No other client's event is under way afterwards, so the
  * connection may change its event topics (event_topics.h). A command that does nothing else needs no solo of its own.
@@ -38,6 +39,13 @@ struct solo_queue {
  * gives up an earlier solo. */
 void solo_begin(struct shard *shard, struct conn *conn, const struct shard_conn_stretch *stretch);
 
+/* Like solo_begin, for a pipeline whose earlier commands have just run on this shard. The solo runs at once, and holds
+ * back only this shard's clients. Does nothing if the shard cannot grant a solo now. */
+void solo_begin_local(struct shard *shard, struct conn *conn, const struct shard_conn_stretch *stretch);
+
+/* For a connection with a solo: true if writes already had to wait for the server when it asked for that. */
+bool solo_is_throttled(const struct conn *conn);
+
 /* True if the connection has a solo, which may be waiting, and this command of the current window belongs to it. */
 bool solo_includes(const struct conn *conn, const struct conn_request *parsed);
 
@@ -50,8 +58,7 @@ bool solo_exempts(const struct shard *shard, const struct conn *conn, const stru
 /* Returns true after suspending the connection, if its admitted command would change event topics and must wait. */
 bool solo_postpone_change(struct shard *shard, struct conn *conn, const struct conn_request *parsed);
 
-/* Call when a connection is finished. If it has subscriptions while a solo runs, returns true after suspending it, and
- * it leaves after the solo. Any holder of the baton may call this. */
+/* For a subscriber that is about to close: returns true after suspending it, if a solo may be running. */
 bool solo_postpone_leaving(const struct shard *shard, struct conn *conn);
 
 /* False if solo_run need not be called. */

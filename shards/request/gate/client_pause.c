@@ -79,6 +79,13 @@ void client_pause_set_solo(struct shard *shard, enum client_pause_solo solo) {
         conn_suspend_end(shard, SUSPEND_SOLO);
 }
 
+bool client_pause_try_grant_solo(struct shard *shard) {
+    if ((shard->gate->word & GATE_BIT(GATE_SOLO)) || shard->gate->delays_solos)
+        return false;
+    client_pause_set_solo(shard, CLIENT_PAUSE_SOLO_GRANTED);
+    return true;
+}
+
 bool client_pause_try_delay_solos(struct shard *shard) {
     shard->gate->delays_solos =
         !(shard->gate->word & GATE_BIT(GATE_SOLO)) || atomic_load(&shard->server->is_stopping);

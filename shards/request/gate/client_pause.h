@@ -45,6 +45,9 @@ enum client_pause_solo {
 /* After CLIENT_PAUSE_NO_SOLO, the caller has the postponed retries checked again. */
 void client_pause_set_solo(struct shard *shard, enum client_pause_solo solo);
 
+/* Sets CLIENT_PAUSE_SOLO_GRANTED and returns true, unless the gate is closed for another solo or solos are delayed. */
+bool client_pause_try_grant_solo(struct shard *shard);
+
 /* For writes that have passed the gate, and take several steps to send. Returns false if a solo has come first.
  * Otherwise the shard grants none until client_pause_allow_solos. */
 bool client_pause_try_delay_solos(struct shard *shard);

@@ -123,6 +123,10 @@ static struct gate_wait choose_wait(uint32_t waits, const struct command *comman
     return (struct gate_wait){SUSPEND_MIGRATION, postponement};
 }
 
+bool gate_request_has_backpressure(const struct shard *shard) {
+    return gate_is_closed(shard->server, GATE_BACKPRESSURE);
+}
+
 bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_caller caller,
                            const struct gate_request *request) {
     uint32_t exempt =
@@ -133,6 +137,8 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_cal
         exempt |= SERVER_PAUSES | GATE_BIT(GATE_HOLD) | GATE_BIT(GATE_SOLO);
     if (request->is_solo)
         exempt |= GATE_BIT(GATE_SOLO);
+    if (request->is_under_way)
+        exempt |= GATE_BIT(GATE_BACKPRESSURE);
     if (request->is_ahead)
         exempt |= GATE_CLIENT_PAUSES | GATE_BIT(GATE_FAILOVER) | GATE_BIT(GATE_SLOTS_MOVING);
     /* A hold waits for every shard, so it would keep the operator from ending a server that has a stuck one. */

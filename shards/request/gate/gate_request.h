@@ -20,12 +20,16 @@ struct gate_request {
     uint32_t added_flags;            /* enum command_flag: treat the command as if it had these too */
     bool ignores_moving_keys;        /* the command is only queued, or has paused those keys itself */
     bool is_solo;                    /* no solo holds the command back here (solo_exempts) */
+    bool is_under_way;               /* the pipeline has begun, so backpressure lets it finish */
     bool
         is_ahead; /* it comes later in its pipeline, which must not wait ahead for a pause that Redis has too */
 };
 
 /* True if the command uses keys or channels, and so waits during another client's solo. Needs no baton. */
 bool gate_request_is_held_by_solo(const struct command *command);
+
+/* True if a pipeline that begins now must not be given is_under_way. */
+bool gate_request_has_backpressure(const struct shard *shard);
 
 /* Asks for a client's new command, as GATE_FOR_COMMAND or GATE_FOR_REDIRECT. Returns true after suspending the
  * connection, if the command must wait. The connection is resumed when the reason may have ended. */

@@ -225,13 +225,18 @@ int64_t intake_debt_due_ns(const struct shard *shard) {
 
 /* ---- events of a connection ---- */
 
-void intake_debt_note_held(struct conn *conn) {
+static void debt_list_held(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    if (conn_is_closing(conn) || shard->server->shard_count == 1)
+    if (shard->server->shard_count == 1)
         return;
     struct intake_conn *c = intake_conn_get(conn);
     if (!link_is_linked(&c->held_link))
         link_push_back(&shard->intake->held, &c->held_link);
+}
+
+void intake_debt_note_held(struct conn *conn) {
+    if (!conn_is_closing(conn))
+        debt_list_held(conn);
 }
 
 void intake_debt_await_replies(struct conn *conn) {
@@ -241,7 +246,7 @@ void intake_debt_await_replies(struct conn *conn) {
 }
 
 void intake_debt_note_leaving(struct conn *conn) {
-    intake_debt_note_held(conn);
+    debt_list_held(conn);
     intake_conn_get(conn)->announced_bytes = conn->activity.net_in_bytes + 1;
 }
 

@@ -133,13 +133,23 @@ static void server_conn_reset(struct conn *conn) {
     server_conn_stop_pushes(conn);
 }
 
-/* The connection may stay open to send its last replies, but no longer counts as a subscriber. */
 static void server_conn_abandoned(struct conn *conn) {
     blocking_conn_closing(conn);
     if (shard_conn_of(conn)->blocking != NULL)
         intake_debt_await_replies(conn);
-    if (conn_is_finished(conn) && !solo_postpone_leaving(conn->host->ctx, conn))
+}
+
+/* The connection may stay open to send its last replies, but no longer counts as a subscriber. That must not change
+ * within another client's solo or transaction. */
+static bool server_conn_try_leave(struct conn *conn) {
+    struct shard *shard = conn->host->ctx;
+    if (!conn_is_subscribed(conn) ||
+        !(solo_postpone_leaving(shard, conn) || publish_txn_postpone(shard, conn))) {
         server_conn_stop_pushes(conn);
+        return true;
+    }
+    intake_debt_note_leaving(conn);
+    return false;
 }
 
 static void server_conn_closing(struct conn *conn) {
@@ -215,6 +225,7 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_gone = server_conn_gone;
     shard->host.on_closing = server_conn_closing;
     shard->host.on_abandoned = server_conn_abandoned;
+    shard->host.try_leave = server_conn_try_leave;
     shard->host.on_reset = server_conn_reset;
     shard->host.get_features = server_conn_features;
     shard->host.on_monitor = monitor_set_enabled;

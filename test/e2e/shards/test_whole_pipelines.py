@@ -8,9 +8,11 @@ import signal
 
 import pytest
 from support import stall
+from support.failpoints import failpoint_program
 from support.placement import client_on, keys_of
 from support.resp import encode, info_dict
-from support.wait import suspend, wait_until
+from support.shard_ports import port_client
+from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 
 SHARDS = 4
 NOTHING_IS_SLOW = {"client-turn-us": 100_000, "move-clients": "no"}
@@ -101,16 +103,25 @@ def test_no_client_gets_in_at_a_command_that_waits(new_server, cases, cost, args
         assert counts(client) == (transactions + cost[0], solos + cost[1]), name
 
 
+@pytest.mark.parametrize("kind", ["several shards", "monitored", "one shard", "shard port"])
 @pytest.mark.parametrize("args", [{}, {"appendonly": "yes"}], ids=["plain", "aof"])
-def test_no_client_gets_in_at_the_first_wait_of_an_old_connection(new_server, args):
-    server, _, neighbour = start(new_server, args)
-    for waiting in ("INFO", "server"), ("FCALL", "call", 0, "GET", OTHER):
+def test_no_client_gets_in_at_the_first_wait_of_an_old_connection(new_server, args, kind):
+    has_port = kind == "shard port"
+    server, _, _ = start(new_server, args | {"shard-ports": "yes" if has_port else "no"}, 1 if kind == "one shard" else SHARDS)
+
+    def connect():
+        return port_client(server, 1) if has_port else client_on(server, 0)
+
+    neighbour = connect()
+    if kind == "monitored":
+        server.client()("MONITOR")
+    for waiting in ("INFO", "server"), ("SLOWLOG", "LEN"), ("FCALL", "call", 0, "GET", KEY):
         for writes in 32, 70:
-            client = client_on(server, 0)
+            client = connect()
             for _ in range(10):
-                client.pipeline(*[("GET", OTHER)] * 30)
+                client.pipeline(*[("GET", KEY)] * 30)
             before = int(client("GET", KEY) or 0)
-            keys = [f"{waiting[0]}{writes}:{i}" for i in range(writes - 1)]
+            keys = [f"{{{KEY}}}{waiting[0]}{writes}:{i}" for i in range(writes - 1)]
             first, *old, _, last = race(server, client, neighbour, [INCR, *[("SETNX", key, 1) for key in keys], waiting, INCR])
             assert (last, old) == (first + 1, [1] * len(keys)) and int(client("GET", KEY)) == before + 3
 
@@ -342,17 +353,48 @@ def test_a_pipeline_of_keyspace_subscriptions_takes_one_solo(new_server):
     assert [reply[-1] for reply in replies] == [1, 2, 3] and counts(client) == (0, 1)
 
 
-def test_a_subscriber_leaves_after_a_solo(new_server):
+@pytest.mark.parametrize("way", ["close", "QUIT", "RESET", "blocked"])
+def test_a_subscriber_leaves_after_a_solo(new_server, way):
     server, client, neighbour = start(new_server, stall.ARGS | {"enable-debug-command": "yes"})
     subscriber = client_on(server, 3)
-    subscriber("SUBSCRIBE", "channel")
+    subscriber("HELLO", 3)
+    subscriber.send("SUBSCRIBE", "channel")
+    subscriber.read()
+    if way == "blocked":
+        subscriber.send("BLPOP", OTHER, 0)
+        wait_for_info(client, "clients", "blocked_clients", "1")
     count = ("PUBSUB", "NUMSUB", "channel")
     commands = [count, INCR, ("MULTI",), ("DEBUG", "SLEEP", 0.05), ("EXEC",), count]
     client.send_raw(b"".join(encode(*command) for command in commands))
     assert client.reply() == [b"channel", 1]
-    subscriber.close()
+    subscriber(way) if way.isupper() else subscriber.close()
     neighbour.send(*count)
     assert [client.reply() for _ in commands[1:]][-1] == [b"channel", 1] and neighbour.reply() == [b"channel", 0]
+
+
+def test_a_subscriber_leaves_after_a_transaction_that_publishes(new_server):
+    server, client, _ = start(new_server, stall.ARGS)
+    neighbour, subscriber = client_on(server, 2), client_on(server, 3)
+    subscriber("SUBSCRIBE", "channel")
+    client.pipeline(("SETRANGE", KEY, 2000, "x"), "MULTI", "PUBLISH channel 1", ("LCS", KEY, KEY, "LEN"), ("COPY", KEY, OTHER), "PUBLISH channel 2")
+    client.send("EXEC")
+    let_time_pass(0.01, "no command can show that EXEC is between its messages")
+    subscriber.close()
+    assert neighbour("PUBLISH", "channel", 3) == 0 and client.reply()[::3] in ([1, 1], [0, 0])
+
+
+def test_a_pipeline_that_causes_backpressure_finishes_and_an_administrator_can_end_that(new_server):
+    args = {"snapshot-buffer-limit": "1mb", "rdbcompression": "no", "enable-debug-command": "yes"}
+    server = new_server(program=failpoint_program(), shards=1, args=NOTHING_IS_SLOW | args)
+    client, neighbour = server.client(), server.client()
+    client.pipeline("DEBUG POPULATE 200 large 50000", "DEBUG FAILPOINT snapshot_write hang", "CONFIG SET rdb-key-save-delay 100000000", "BGSAVE")
+    wait_until(lambda: info_dict(client("INFO", "persistence"))["current_save_keys_processed"] != "0")
+    assert client.pipeline(*[("SET", f"large:{i}", 1) for i in range(200)], INCR)[-1] == 1
+    neighbour.send(*INCR)
+    stall.settle(client)
+    assert neighbour.is_silent(0.001)
+    assert client.pipeline("MULTI", "CONFIG SET snapshot-buffer-limit 1gb", "EXEC", INCR)[-1] + neighbour.reply() == 5
+    server.kill()
 
 
 def test_no_write_of_the_primary_gets_into_a_solo(new_server):
