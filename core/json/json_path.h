@@ -76,6 +76,9 @@ struct json_matches {
     struct json_match *at; /* the `count` matches; valid until the next search */
     size_t count;
     bool has_missing_name; /* outside its filters, the path has named a member that some object lacks */
+    /* A `~` that ends a query would have listed some object's keys in RedisJSON 8.12, and no member has had the name
+     * with it. With wants_places only filters count, because a write may add that member. */
+    bool asks_for_keys;
     /* private */
     struct DYNARRAY(struct json_match) list;
     struct DYNARRAY(struct json_stored_step) steps;

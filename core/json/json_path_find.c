@@ -47,6 +47,7 @@ struct run {
     const struct json_value *root;
     struct json_matches *matches;
     struct budget *budget;
+    bool has_tilde_member, has_tilde_operand; /* see note_tilde */
 };
 
 /* Receives the values of a query. */
@@ -115,6 +116,23 @@ static bool select_slice(struct sink *sink, const struct json_part *slice, uint3
     return true;
 }
 
+static bool put_match(struct sink *sink, struct trail *trail);
+
+/* For json_matches.asks_for_keys. `name` ends in `~`, ends its query, and is applied to an object. */
+ATTR_COLD static void note_tilde(struct sink *sink, struct bytes name, const struct trail *trail) {
+    struct run *run = sink->run;
+    struct bytes operand = bytes_of(name.ptr, name.len - 1);
+    struct json_iter it;
+    if (sink->put == put_match && run->matches->wants_places)
+        return;
+    (void)spend(run, 2 * json_value_find_steps(trail->value, name.len));
+    run->has_tilde_member |= json_value_find_name(trail->value, name, &it);
+    if (run->path->is_legacy && trail->value == run->root && bytes_equal(operand, BYTES_LIT("$")))
+        run->has_tilde_operand = true;
+    else if (json_value_find_name(trail->value, operand, &it))
+        run->has_tilde_operand |= json_value_kind(it.value) == JSON_OBJECT;
+}
+
 static bool select_items(struct sink *sink, const struct json_part *selector, uint32_t next,
                          struct trail *trail) {
     const struct json_value *v = trail->value;
@@ -126,6 +144,8 @@ static bool select_items(struct sink *sink, const struct json_part *selector, ui
                    : json_value_find_steps(v, selector->kind == PART_NAME ? selector->name.len : 0)))
         return false;
     if (selector->kind == PART_NAME) {
+        if (UNLIKELY(selector->ends_in_tilde) && next == 0 && !is_array)
+            note_tilde(sink, selector->name, trail);
         if (!is_array && json_value_find_name(v, selector->name, &it))
             return visit_item(sink, next, trail, &it);
         sink->has_missing_name |= !is_array;
@@ -373,7 +393,10 @@ static bool put_match(struct sink *sink, struct trail *trail) {
 
 bool json_path_find(struct json_path *path, const struct json_value *root, struct json_matches *matches) {
     struct budget unlimited = budget_fixed(INT64_MAX);
-    struct run run = {path, root, matches, matches->budget != NULL ? matches->budget : &unlimited};
+    struct run run = {.path = path,
+                      .root = root,
+                      .matches = matches,
+                      .budget = matches->budget != NULL ? matches->budget : &unlimited};
     struct sink sink = {
         .run = &run, .put = put_match, .end = matches->wants_parents ? path->last_segment : 0};
     matches->list.count = matches->steps.count = matches->names.len = 0;
@@ -381,6 +404,7 @@ bool json_path_find(struct json_path *path, const struct json_value *root, struc
     matches->at = matches->list.items;
     matches->count = (size_t)sink.count;
     matches->has_missing_name = sink.has_missing_name;
+    matches->asks_for_keys = run.has_tilde_operand && !run.has_tilde_member;
     return matches->steps_left != 0;
 }
 

@@ -37,6 +37,7 @@ struct json_part {
     uint32_t first;                /* the number of the first child, or 0 */
     uint32_t next;                 /* the number of the next sibling, or 0 */
     bool is_absolute, is_singular; /* of a query */
+    bool ends_in_tilde;            /* of a name that is not in brackets */
     union {
         struct bytes name;
         struct {

@@ -183,7 +183,8 @@ static uint32_t parse_shorthand(struct path_parser *p) {
         fail(p, "expected a name");
     note(p, ONLY_RFC, !is_ascii);
     note(p, ONLY_REDIS, is_extended);
-    return add(p, (struct json_part){.kind = PART_NAME, .name = name});
+    bool ends_in_tilde = name.len != 0 && name.ptr[name.len - 1] == '~';
+    return add(p, (struct json_part){.kind = PART_NAME, .ends_in_tilde = ends_in_tilde, .name = name});
 }
 
 /* Reads an integer, or returns JSON_PART_NO_BOUND if there is none. Redis accepts any size, so the digits after the

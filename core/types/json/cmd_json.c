@@ -101,8 +101,10 @@ void json_call_refuse_path(struct json_call *call) {
 }
 
 bool json_call_match(struct json_call *call) {
-    return json_path_find(&call->path, json_doc_root(call->doc), &call->matches) ||
-           json_reply_error(call->x, REPLY_ERR_JSON_STEPS);
+    if (!json_path_find(&call->path, json_doc_root(call->doc), &call->matches))
+        return json_reply_error(call->x, REPLY_ERR_JSON_STEPS);
+    return !call->matches.asks_for_keys || exec_is_replay(call->x) ||
+           json_reply_error(call->x, REPLY_ERR_JSON_KEYS_OPERATOR);
 }
 
 bool json_call_find(struct json_call *call, struct bytes path) {

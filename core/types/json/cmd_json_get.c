@@ -28,26 +28,10 @@ static bool write_matches(struct json_writer *w, const struct json_matches *matc
     return is_legacy ? json_write(w, matches->at[0].value) : json_write_matches(w, matches);
 }
 
-/* True if a path that has just matched nothing would list some object's keys in Redis 8.12. Here, as in Redis 8.8, a
- * final `~` is part of the name. If the result is false, there are still no matches. */
-static bool asks_for_keys(struct json_call *call, struct bytes path) {
-    if (call->matches.count != 0 || path.len < 2 || path.ptr[path.len - 1] != '~')
-        return false;
-    bool is_asking = false;
-    if (json_call_parse(call, bytes_of(path.ptr, path.len - 1)) &&
-        json_path_find(&call->path, json_doc_root(call->doc), &call->matches))
-        for (size_t i = 0; i < call->matches.count; i++)
-            is_asking |= json_value_kind(call->matches.at[i].value) == JSON_OBJECT;
-    call->matches.count = 0;
-    return is_asking;
-}
-
 static bool write_path(struct json_call *call, struct json_writer *w, struct bytes path, bool is_legacy) {
     call->matches.wants_one = is_legacy;
     if (!json_call_find(call, path))
         return false;
-    if (asks_for_keys(call, path))
-        return json_reply_error(call->x, REPLY_ERR_JSON_KEYS_OPERATOR);
     if (is_legacy && call->matches.count == 0)
         return json_reply_error(call->x, REPLY_ERR_JSON_NO_PATH);
     return write_matches(w, &call->matches, is_legacy) ||
@@ -91,7 +75,7 @@ static void reply_expanded(struct get *get) {
             return;
         }
         is_ok = json_path_find(&call->path, json_doc_root(call->doc), &call->matches);
-        if (is_ok && asks_for_keys(call, get->paths[i])) {
+        if (is_ok && call->matches.asks_for_keys) {
             is_ok = false;
             error = REPLY_ERR_JSON_KEYS_OPERATOR;
         }
@@ -201,7 +185,7 @@ static void reply_one_key(struct json_call *call, struct json_path *path, struct
     json_call_grant_steps(call, spare->steps);
     if (!json_path_find(path, json_doc_root(call->doc), &call->matches))
         resp_err(call->x->out, REPLY_ERR_JSON_STEPS);
-    else if (asks_for_keys(call, call->x->argv[call->x->argc - 1]))
+    else if (call->matches.asks_for_keys)
         resp_err(call->x->out, REPLY_ERR_JSON_KEYS_OPERATOR);
     else if (path->is_legacy && call->matches.count == 0)
         resp_null(call->x->out);

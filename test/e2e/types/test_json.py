@@ -69,6 +69,9 @@ def test_the_operator_for_keys_is_refused_but_a_name_may_end_in_a_tilde(server, 
     assert "use JSON.OBJKEYS" in client("JSON.GET", "k", *options, "$.a~") and "use JSON.OBJKEYS" in client("JSON.MGET", "k", "$.a~")[0]
     found = [client("JSON.GET", "k", *options, path) for path in ("$.b~", "$.c~", "$.d~", '$["a~"]')]
     assert found == ([[[2]], [[]], [[]], [[]]] if options else [b"[2]", b"[]", b"[]", b"[]"])
+    for line in "GET k $~", "RESP k $.a~", "RESP k $..a~", "GET k $[?$.a~]", 'GET k $[?@.x==1&&$.a~=="x"]', "DEL k $[?$.a~]":
+        assert "use JSON.OBJKEYS" in str(client(*f"JSON.{line}".split())), line
+    assert client.pipeline("JSON.RESP k $[?$.b~==@]", "JSON.SET k $.a~ 4", "JSON.RESP k $.a~") == [[2], "OK", [4]]
 
 
 def test_syntax_that_only_redis_has_is_never_taken_for_a_missing_value(client):
