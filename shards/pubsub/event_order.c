@@ -13,6 +13,7 @@
 #include "shards/pubsub/reply_watch.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/request/inflight/scatter_gather.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
@@ -228,14 +229,34 @@ static void event_deliver_due(struct shard *shard, struct link *due) {
     hashtable_deinit(&order->keys);
 }
 
-static void event_on_answer(struct shard *shard, struct message *message) {
-    struct event_writer *writer = CONTAINER_OF(message, struct event_writer, question.message);
+/* All events of the writer's commands before `position` have arrived. May free it. */
+static void event_settle(struct shard *shard, struct event_writer *writer, uint64_t position) {
     struct link due;
     link_init_head(&due);
-    writer->is_asking = false;
-    writer->settled = MAX_OF(writer->settled, writer->question.watch.position);
+    writer->settled = MAX_OF(writer->settled, position);
     event_take_due(shard, writer, &due);
     event_deliver_due(shard, &due);
+}
+
+static void event_on_answer(struct shard *shard, struct message *message) {
+    struct event_writer *writer = CONTAINER_OF(message, struct event_writer, question.message);
+    writer->is_asking = false;
+    event_settle(shard, writer, writer->question.watch.position);
+}
+
+static void event_on_conn_ended(struct shard *shard, const void *conn_id, [[maybe_unused]] void *result) {
+    struct event_writer *writer = event_find_writer(shard->event_order, *(const uint64_t *)conn_id);
+    if (writer != NULL)
+        event_settle(shard, writer, UINT64_MAX);
+}
+
+void event_order_end_conn(struct shard *shard, const struct conn *conn) {
+    static const struct scatter_gather_ops ops = {.collect = event_on_conn_ended, .free_input = mem_free};
+    if (!event_order_is_observed(shard) || atomic_load(&shard->server->is_stopping))
+        return;
+    uint64_t *conn_id = mem_alloc_uncounted(sizeof *conn_id);
+    *conn_id = conn->id;
+    scatter_gather_start_silent(shard, &ops, conn_id);
 }
 
 void event_order_flush(struct shard *shard) {

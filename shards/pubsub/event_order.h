@@ -72,6 +72,10 @@ void event_order_drain(struct shard *shard);
 /* Delivers all queued events without waiting for answers. The events of all commands so far must have arrived. */
 void event_order_flush(struct shard *shard);
 
+/* On the coordinator of a connection whose replies wait for no events, when all its commands have ended: delivers its
+ * events before those of any later command. */
+void event_order_end_conn(struct shard *shard, const struct conn *conn);
+
 /* True if some client may receive keyspace events. */
 bool event_order_is_observed(const struct shard *shard);
 

@@ -18,8 +18,9 @@ void reply_watch_end_hold(struct conn *conn, uint64_t position) {
 
 /* Returns the first position that has not got as far as the watch requires. */
 static uint64_t reply_watch_progress(const struct shard *shard, const struct reply_watch *watch) {
-    bool is_primary = shard->primary_conn != NULL && shard->primary_conn->id == watch->conn_id;
-    const struct conn *conn = is_primary ? shard->primary_conn : shard_find_any_conn(shard, watch->conn_id);
+    const struct conn *conn = shard->reply_watches->primary_conn;
+    if (conn == NULL || conn->id != watch->conn_id)
+        conn = shard_find_any_conn(shard, watch->conn_id);
     if (conn == NULL || (watch->awaits_output && conn->close_asap))
         return UINT64_MAX;
     uint64_t position = conn->order.head;

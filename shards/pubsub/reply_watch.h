@@ -27,6 +27,8 @@ struct reply_watch {
 /* shard->reply_watches */
 struct reply_watches {
     struct link waiting;
+    /* shard->primary_conn, but also after the replication link has closed, until its last command has ended. */
+    const struct conn *primary_conn;
 };
 
 /* Takes the watch. on_reached is not called before this returns. */

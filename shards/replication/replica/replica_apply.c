@@ -12,6 +12,8 @@
 #include "core/config/sections/replication.h"
 #include "core/exec/databases.h"
 #include "shards/execute/multi/multi.h"
+#include "shards/pubsub/event_order.h"
+#include "shards/pubsub/reply_watch.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_policy.h"
 #include "shards/replication/replica/replica_rounds.h"
@@ -43,7 +45,7 @@ void replica_apply__begin(struct shard *shard) {
     conn->db = server->repl.history->backlog.db;
     snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica_peer_host(replica),
              replica_peer_port(replica));
-    replica->conn = shard->primary_conn = conn;
+    shard->reply_watches->primary_conn = replica->conn = shard->primary_conn = conn;
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
     replica->stream.engine = &shard->engine;
@@ -55,8 +57,9 @@ void replica_apply__end(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     replica_log__end_link(shard);
     shard->host.on_reset(replica->conn); /* discards an incomplete transaction */
+    event_order_end_conn(shard, replica->conn);
     conn_free(replica->conn);
-    replica->conn = NULL;
+    shard->reply_watches->primary_conn = replica->conn = NULL;
 }
 
 bool replica_apply_is_idle(const struct replica *replica) {
