@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/text/text_lines.h"
+#include "core/base/text/text_quoted.h"
 
 #include <inttypes.h>
 
@@ -17,54 +18,6 @@ void config__tokens_deinit(struct config__tokens *tokens) {
     DYNARRAY_DEINIT(&tokens->unquoted);
     mem_free(tokens->storage);
     *tokens = (struct config__tokens){0};
-}
-
-static int hex_digit(char c) {
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return -1;
-}
-
-/* Decodes the escape sequence at `at`, just after a backslash in double quotes. Returns the bytes consumed. */
-static size_t read_escape(struct bytes line, size_t at, char *byte_out) {
-    char c = line.ptr[at];
-    if (c == 'x' && at + 2 < line.len) {
-        int high = hex_digit(line.ptr[at + 1]), low = hex_digit(line.ptr[at + 2]);
-        if (high >= 0 && low >= 0) {
-            *byte_out = (char)(high * 16 + low);
-            return 3;
-        }
-    }
-    static const char letters[] = "nrtba", bytes[] = "\n\r\t\b\a";
-    const char *letter = memchr(letters, c, sizeof(letters) - 1);
-    *byte_out = letter ? bytes[letter - letters] : c;
-    return 1;
-}
-
-/* Unquotes the string that opens at *at into *to, advancing both. Returns false if the closing quote is missing or
- * does not end the token. */
-static bool read_quoted(struct bytes line, size_t *at, char **to) {
-    char quote = line.ptr[*at];
-    size_t i = *at + 1;
-    while (i < line.len && line.ptr[i] != quote) {
-        if (line.ptr[i] == '\\' && i + 1 < line.len && quote == '"') {
-            i++;
-            i += read_escape(line, i, *to);
-            *to += 1;
-            continue;
-        }
-        if (line.ptr[i] == '\\' && i + 1 < line.len && line.ptr[i + 1] == '\'')
-            i++;
-        *(*to)++ = line.ptr[i++];
-    }
-    if (i == line.len)
-        return false;
-    *at = i + 1;
-    return *at == line.len || text_lines_is_blank(line.ptr[*at]);
 }
 
 bool config__tokens_split_quoted(struct bytes line, struct config__tokens *tokens_out) {
@@ -80,10 +33,12 @@ bool config__tokens_split_quoted(struct bytes line, struct config__tokens *token
         size_t unquoted_len = 0;
         while (at < line.len && !text_lines_is_blank(line.ptr[at])) {
             if (line.ptr[at] == '"' || line.ptr[at] == '\'') {
-                if (!read_quoted(line, &at, &to)) {
+                const char *after = text_quoted_read(line.ptr + at, line.ptr + line.len, &to);
+                if (after == NULL) {
                     config__tokens_deinit(tokens_out);
                     return false;
                 }
+                at = (size_t)(after - line.ptr);
                 break;
             }
             *to++ = line.ptr[at++];

@@ -34,6 +34,8 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/base/text/text_lines.h"
+#include "core/base/text/text_quoted.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -326,61 +328,9 @@ static enum resp_status parse_array(struct resp_parser *p, const struct resp_lim
 
 /* ---- Inline commands ---- */
 
-static bool is_blank(char c) {
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
 /* True if `c` ends an unquoted argument. As in Redis, vertical tab and form feed do not. */
 static bool ends_word(char c) {
     return c == ' ' || c == '\t' || c == '\r' || c == '\n';
-}
-
-static int hex_value(char c) {
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return -1;
-}
-
-/* Decodes one byte or escape sequence inside double quotes. Returns the number of bytes consumed. */
-static size_t unescape(const char *in, const char *end, char *byte_out) {
-    if (end - in >= 4 && in[0] == '\\' && in[1] == 'x' && hex_value(in[2]) >= 0 && hex_value(in[3]) >= 0) {
-        *byte_out = (char)(hex_value(in[2]) * 16 + hex_value(in[3]));
-        return 4;
-    }
-    if (in[0] != '\\' || end - in < 2) {
-        *byte_out = in[0];
-        return 1;
-    }
-    switch (in[1]) {
-    case 'n': *byte_out = '\n'; break;
-    case 'r': *byte_out = '\r'; break;
-    case 't': *byte_out = '\t'; break;
-    case 'b': *byte_out = '\b'; break;
-    case 'a': *byte_out = '\a'; break;
-    default: *byte_out = in[1]; break;
-    }
-    return 2;
-}
-
-/* Unescapes the quoted string at `in` into *out. Returns a pointer past the closing quote, or NULL unless that quote
- * exists and is followed by whitespace or the end of the line. */
-static const char *unquote(const char *in, const char *end, char **out) {
-    const char quote = *in++;
-    while (in < end && *in != quote) {
-        if (quote == '"') {
-            in += unescape(in, end, (*out)++);
-        } else {
-            in += in[0] == '\\' && end - in >= 2 && in[1] == '\'';
-            *(*out)++ = *in++;
-        }
-    }
-    if (in == end || (in + 1 < end && !is_blank(in[1])))
-        return NULL;
-    return in + 1;
 }
 
 /* Parses the argument at *in. A quoted argument is copied to *scratch; others are views. Returns false on unbalanced
@@ -399,7 +349,7 @@ static bool take_word(const char **in, const char *end, char **scratch, struct b
     dcheck(out != NULL); /* allocated for a line with a quote */
     memcpy(out, begin, word_out->len);
     char *after = out + word_out->len;
-    *in = unquote(at, end, &after);
+    *in = text_quoted_read(at, end, &after);
     *word_out = bytes_of(out, (size_t)(after - out));
     *scratch = after;
     return *in != NULL;
@@ -422,7 +372,7 @@ static enum resp_status parse_inline(struct resp_parser *p, const struct resp_li
     char *scratch = p->scratch;
     size_t argc = 0;
     for (;;) {
-        while (in < end && is_blank(*in))
+        while (in < end && text_lines_is_blank(*in))
             in++;
         if (in == end)
             break;
