@@ -4,10 +4,6 @@
 
 #include "core/base/bytes.h"
 
-enum {
-    COMPRESS_MIN = 21, /* RDB does not compress strings shorter than this */
-};
-
 /* Compresses `data` into `to`. Returns the compressed size, or 0 if it would exceed `capacity` bytes. */
 size_t compress_pack(struct bytes data, void *to, size_t capacity);
 

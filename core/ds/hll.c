@@ -22,7 +22,6 @@ enum {
     INDEX_BITS = 14,
     VALUE_BITS = 64 - INDEX_BITS, /* register values are 1 .. VALUE_BITS + 1 */
     ZERO_MAX = 64,
-    XZERO_MAX = 16384,
     RUN_VALUE_MAX = 32,
     RUN_LENGTH_MAX = 4,
     MERGE_SCAN_RUNS = 5, /* runs examined for merging */

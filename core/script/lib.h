@@ -114,8 +114,6 @@ static inline void lib_buf_put_char(struct lib_buf *b, char c) {
     b->len++;
 }
 
-#define LIB_BUF_PUT_LIT(b, text) lib_buf_put((b), (text), sizeof(text) - 1)
-
 /* Pushes the content as a Lua string. */
 static inline void lib_buf_push(const struct lib_buf *b) {
     lua_pushlstring(b->L, b->ptr, b->len);
