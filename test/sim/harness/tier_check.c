@@ -1,5 +1,5 @@
 /* tier_check.c: recomputes the use count of each region. The invariants are those of tier_file.h. */
-#include "shards/storage/flash/tier_check.h"
+#include "test/sim/harness/tier_check.h"
 
 #include "core/base/mem.h"
 #include "core/exec/databases.h"

@@ -1,5 +1,5 @@
 /* compression_check.c: recomputes what each shard has counted. The invariants are those of dictionaries.h. */
-#include "shards/storage/compression/compression_check.h"
+#include "test/sim/harness/compression_check.h"
 
 #include "core/exec/databases.h"
 #include "shards/request/waiting/cold_budget.h"
