@@ -5,7 +5,8 @@ larger, one mutation at a time, and keeps the mutations that bring it closer to 
 
 work         A step may take WORK_FLOOR, plus work that is linear in the request and in the stored data. Longer work must be sliced,
              or must serve other clients after `busy-reply-threshold`. Both poll, and so end the step. This needs work_counter.py's build.
-memory       The process may grow by `maxmemory`, the output limit and MEMORY_FLOOR, plus memory that is linear in the request.
+memory       The heaps may grow by `maxmemory`, the output limit and MEMORY_FLOOR, plus memory that is linear in the request.
+             With work_counter.py's build, that also bounds resident memory.
 full server  The commands that a full server allows may not take it much further over `maxmemory`.
 
 The server's limits are low, which makes faults cheap to find. So a command passes if it polls after
@@ -22,7 +23,7 @@ from pathlib import Path
 from generators.search import Check, Finding
 from generators.session import LAST_REPLY, Abandoned, is_error
 from generators.work_counter import WorkCounter
-from support.resp import Closed
+from support.resp import Closed, info_number, used_memory
 
 MB = 1 << 20
 MAXMEMORY, OUTPUT_LIMIT = 16 * MB, 2 * MB
@@ -30,6 +31,7 @@ LIMITS = {"maxmemory": MAXMEMORY, "client-output-buffer-limit": f"normal {OUTPUT
           "busy-reply-threshold": 1, "command-work-limit": 1, "hz": 1}
 WORK_FLOOR, WORK_PER_SENT_BYTE, WORK_PER_STORED_BYTE = 20_000_000, 1000, 200  # in basic blocks
 MEMORY_FLOOR, MEMORY_PER_SENT_BYTE = 48 * MB, 200
+RUNAWAY_BYTES = 1024 * MB  # of resident memory; protects the machine, because a busy server cannot report its heaps
 FULL_GROWTH_FLOOR, FULL_GROWTH_SHARE = MB, 0.25
 TOTAL_WORK_MAX = 150_000_000  # a sliced command that needs more is abandoned
 SETUP_STEPS_MAX = 6
@@ -45,14 +47,10 @@ class OverBound(Exception):
     """Ends the wait for a command that has exceeded a bound already."""
 
 
-def used_memory(server):
-    return int(re.search(rb"used_memory:(\d+)", server.admin("INFO", "memory"))[1])
-
-
 def stored_bytes(server, empty, keys):
     """The growth of used_memory includes indexes, but is too low if memory of an earlier episode has been freed meanwhile."""
     sizes = server.admin.pipeline(*(("MEMORY", "USAGE", key, "SAMPLES", 0) for key in list(keys)[:20]))
-    return max(used_memory(server) - empty, sum(size for size in sizes if isinstance(size, int)))
+    return max(used_memory(server.admin) - empty, sum(size for size in sizes if isinstance(size, int)))
 
 
 def sent_bytes(step):
@@ -74,14 +72,14 @@ class Meter:
     """Measures one step. `scores` maps each bound to the share of it that the step has used."""
 
     def __init__(self, server, counter):
-        self.counter, self.proc = counter, Path(f"/proc/{server.process.pid}")
-        self.scores = None
+        self.counter, self.admin, self.proc, self.scores = counter, server.admin, Path(f"/proc/{server.process.pid}"), None
 
     def resident(self, field):
         found = re.search(rf"{field}:\s*(\d+)", (self.proc / "status").read_text())
         return int(found[1]) << 10 if found else 0
 
     def begin(self, step, stored):
+        self.heaps_before = self.admin("CONFIG", "RESETSTAT") and info_number(self.admin, "allocator_active")
         (self.proc / "clear_refs").write_text("5")  # resets VmHWM
         self.resident_before, self.total_before = self.resident("VmRSS"), self.counter.total
         self.work_bound = WORK_FLOOR + WORK_PER_SENT_BYTE * sent_bytes(step) + WORK_PER_STORED_BYTE * stored
@@ -89,8 +87,10 @@ class Meter:
         self.counter.clear_step_max()
         self.scores = {}
 
-    def read(self, created_bytes=0):
-        self.work, self.memory = self.counter.step_max, self.resident("VmHWM") - self.resident_before
+    def read(self, created_bytes, heaps_peak=0):
+        resident = self.resident("VmHWM") - self.resident_before
+        self.work = self.counter.step_max
+        self.memory = resident if self.counter.total or resident > RUNAWAY_BYTES else heaps_peak - self.heaps_before
         self.scores = {"work": self.work / (self.work_bound + WORK_PER_STORED_BYTE * created_bytes), "memory": self.memory / self.memory_bound}
 
     def watch(self):
@@ -122,7 +122,7 @@ class Amplification(Check):
     def start(self):
         limits = {name: value for name, value in LIMITS.items() if name.encode() in self.knowledge.settings}  # an older commit may lack one
         self.server = self.lab.start(1, limits, environment=self.counter.environment, backend="epoll")
-        self.used_at_start = used_memory(self.server)
+        self.used_at_start = used_memory(self.server.admin)
 
     def run(self, generator):
         generator.mutation_share /= 3
@@ -197,7 +197,7 @@ class Amplification(Check):
         self.server.empty()
         if any(step.who for step in steps):
             return self.judge_full_server(steps)
-        meter, empty = Meter(self.server, self.counter), used_memory(self.server)
+        meter, empty = Meter(self.server, self.counter), used_memory(self.server.admin)
         stored, keys = 0, dict.fromkeys(key for step in steps for key in step.keys)
         with self.lab.session(self.server, watch=meter.watch) as session:
             for step in steps:
@@ -205,7 +205,7 @@ class Amplification(Check):
                 try:
                     is_accepted = self.send(session, step)
                     before, stored = stored, stored_bytes(self.server, empty, keys)
-                    meter.read(max(0, stored - before))
+                    meter.read(max(0, stored - before), info_number(self.server.admin, "allocator_active_peak"))
                 except OverBound:
                     self.lab.stop_servers()
                 if meter.scores["work"] > 1:
@@ -254,10 +254,10 @@ class Amplification(Check):
         copies = range(min(COPIES, COPIES_BYTES_MAX // len(request)))
         with self.lab.session(self.server) as session:
             session.send_unread(b"".join(request.replace(b":0000\r\n", b":%04d\r\n" % number) for number in copies))
-            full = used_memory(self.server)
+            full = used_memory(self.server.admin)
             self.server.do(("CONFIG", "SET", "maxmemory", full - 1))
             session.run([on_copy(last, number, names) for number in copies])
-        growth = used_memory(self.server) - full
+        growth = used_memory(self.server.admin) - full
         self.server.do(("CONFIG", "SET", "maxmemory", MAXMEMORY))
         if growth <= FULL_GROWTH_FLOOR + FULL_GROWTH_SHARE * (full - self.used_at_start):
             return None

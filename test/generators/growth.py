@@ -12,6 +12,7 @@ import binascii
 import contextlib
 import fnmatch
 import re
+import statistics
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,7 +26,7 @@ from support.resp import encode, info_dict
 FEW, MANY = 4, 64
 SETTINGS = {"move-clients": "no", "slowlog-log-slower-than": -1, "client-turn-us": 1000000, "maxmemory": 0}
 TAGS = [b"{%s}" % key.encode() for key in one_key_per_shard(FEW)[1:]]  # with either count, on three shards other than shard 0
-# A tick or a preempted thread only ever adds to a cost, so the least of several tries counts. One tick outweighs a command.
+# Only where work is counted: a tick or a preempted thread only ever adds to it, so the least of several tries counts.
 COMMAND_TRIES, JOB_TRIES = 20, 5
 
 NOT_COMPARED = ("quit", "save", "bgsave", "bgrewriteaof")  # the first ends the session, and the others are jobs
@@ -141,11 +142,13 @@ class Meter:
         work = self.work() - work_before
         return Cost(read_counters(self.server.admin).messages - messages_before, work, memory() - bytes_before)
 
-    def command_cost(self, steps):
+    def command_cost(self, steps, waits_for_idle=False):
         """The cost of the last step; its memory is what stays allocated. Also returns whether the server has accepted it."""
         *setup, step = steps
         self.server.do("FLUSHALL SYNC", "FUNCTION FLUSH SYNC")
         self.session.run(setup)
+        if waits_for_idle:
+            stall.wait_until_idle(self.server)
         step = step._replace(args=tuple(last_scalar(self.session.last_reply) if arg == LAST_REPLY else arg for arg in step.args))
         request, replies = step.encode() + encode("RESET") * (step.via == "alone"), []
         cost = self.cost_of(lambda: replies.append(self.session.send_unread(request)), lambda: int(self.field("memory", "used_memory")))
@@ -164,12 +167,20 @@ def written_cases(forms):
 
 def compare_commands(lab, cases, args=None, repeats=1):
     """`cases` maps the name of each command to steps that end with it. Returns the faults.
-    The work of a command also depends on what earlier ones have left in the heaps, so a fault must repeat on new servers."""
-    meters, found = {shards: Meter(lab, shards, args) for shards in (FEW, MANY)}, {}
+    The work of a command also depends on what earlier ones have left in the heaps, so a fault in that must repeat on new servers."""
+    meters, found = {shards: Meter(lab, shards, {"hz": 1} | (args or {})) for shards in (FEW, MANY)}, {}
+    counts_work = meters[FEW].counter.total > 0
+    for meter in meters.values():
+        meter.server.do("DEBUG PAUSE-CRON 1")  # which would free buffers between two commands
     for name, steps in cases.items():
         placed = list(map(tagged, steps))
         steps = placed if meters[FEW].command_cost(placed)[1] else steps  # a script, for example, may name its keys itself
-        bound = OWN_BOUNDS.get(name, COMMAND_BOUND)
-        found[name] = compare(name, lambda shards, steps=steps: meters[shards].command_cost(steps)[0], bound, COMMAND_TRIES)
-    suspects = {name: cases[name] for name in cases if found[name]}
+        meters[MANY].command_cost(steps)  # the first use may allocate
+
+        def measure(shards, name=name, steps=steps):
+            is_report = listed(name) == {"work"}  # sends a message to each shard that is awake, as for its tick
+            return statistics.median(meters[shards].command_cost(steps, is_report)[0] for _ in range(5 if is_report else 1))
+
+        found[name] = compare(name, measure, OWN_BOUNDS.get(name, COMMAND_BOUND), COMMAND_TRIES if counts_work else 1)
+    suspects = {name: cases[name] for name in cases if found[name] and counts_work}
     return compare_commands(lab, suspects, args, repeats - 1) if suspects and repeats else sum(found.values(), [])
