@@ -32,6 +32,7 @@ import itertools
 import os
 import random
 import shutil
+import struct
 import subprocess
 import tempfile
 import threading
@@ -43,7 +44,9 @@ import pytest
 from support import cold, flash, history, many_shards
 from support.matrix import BACKENDS, reduce_cases
 from support.pool import Pool
+from support.preload import build_library
 from support.reference import Reference, find_peer
+from support.sentinel import Deployment
 from support.server import REDIS, Server, program_under_test, redis_server
 
 pytest.register_assert_rewrite("support.remedies", "support.replica", "support.sentinel_handover", "support.shard_streams",
@@ -147,8 +150,8 @@ def pytest_itemcollected(item):
     for fixture, marker in (("long", "scaled"), ("buggy_server", "injected")):
         if fixture in item.fixturenames:
             item.add_marker(marker)
-    if (weakness := item.get_closest_marker("fails_with_many_shards")) and (shards := item.config.getoption("shards")):
-        item.add_marker(pytest.mark.xfail(reason=f"known fault: {weakness.args[0]}", strict=shards >= many_shards.MANY))
+    if (weakness := item.get_closest_marker("fails_with_many_shards")) and item.config.getoption("shards") == many_shards.MANY:
+        item.add_marker(pytest.mark.xfail(reason=f"known fault: {weakness.args[0]}", strict=True))
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -293,6 +296,29 @@ def flash_dir():
     root = flash.new_directory()
     yield lambda: {"flash-dir": tempfile.mkdtemp(dir=root)}
     shutil.rmtree(root)
+
+
+@pytest.fixture
+def site():
+    """Starts sentinels and the servers that they watch."""
+    deployment = Deployment()
+    yield deployment
+    deployment.stop()
+
+
+@pytest.fixture(scope="session")
+def clock_library(tmp_path_factory):
+    return build_library(Path(__file__).parent / "crash/shifted_clock.c", tmp_path_factory.mktemp("clock"))
+
+
+@pytest.fixture
+def set_clock(clock_library, tmp_path, monkeypatch):
+    """Sets the offsets of the wall clock and the CPU clock of the servers that the test starts. So a TTL can end at a chosen moment."""
+    with open(tmp_path / "shift", "wb", buffering=0) as file:
+        file.truncate(24)
+        monkeypatch.setenv("SHIFTED_CLOCK", file.name)
+        monkeypatch.setenv("LD_PRELOAD", str(clock_library))
+        yield lambda seconds=0, cpu_seconds=0: os.pwrite(file.fileno(), struct.pack("qqq", seconds, 0, cpu_seconds), 0)
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,7 @@
-/* shifted_clock.c: a wall clock that a test can set, preloaded into the server by test_clock.py and by
+/* shifted_clock.c: clocks that a test can set, preloaded into the server by the fixture set_clock and by
  * test/generators.
  *
- * The file that SHIFTED_CLOCK names holds a `struct setting`, or only its first field. It is read on every call. */
+ * The file that SHIFTED_CLOCK names holds a `struct setting`, or only its first fields. It is read on every call. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -13,6 +13,7 @@
 struct setting {
     int64_t shift_s;      /* added to the time */
     int64_t stopped_at_s; /* if not 0, the clock always shows this Unix time */
+    int64_t cpu_shift_s;  /* added to the CPU time of the process */
 };
 
 static int (*real_gettime)(clockid_t clock, struct timespec *t);
@@ -32,5 +33,7 @@ int clock_gettime(clockid_t clock, struct timespec *t) {
         *t = (struct timespec){.tv_sec = setting->stopped_at_s};
     else if (clock == CLOCK_REALTIME)
         t->tv_sec += setting->shift_s;
+    else if (clock == CLOCK_PROCESS_CPUTIME_ID)
+        t->tv_sec += setting->cpu_shift_s;
     return result;
 }

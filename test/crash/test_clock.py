@@ -6,38 +6,16 @@ shifted_clock.c applies the offset.
 
 import re
 import time
-from pathlib import Path
 
 import pytest
 
 from support.placement import client_on, keys_of
-from support.preload import build_library
 from support.resp import encode, info_dict, persistence_info
 from support.resting import wait_for_rest
 from support.server import tool
 from support.wait import wait_for_info, wait_until
 
 DAY = 86400
-
-
-@pytest.fixture(scope="module")
-def library(tmp_path_factory):
-    return build_library(Path(__file__).with_name("shifted_clock.c"), tmp_path_factory.mktemp("clock"))
-
-
-@pytest.fixture
-def set_clock(library, tmp_path, monkeypatch):
-    """Returns a function that sets the clock offset, in seconds, of the servers that the test starts."""
-    shift = tmp_path / "shift"
-
-    def set_clock(seconds):
-        with open(shift, "r+b" if shift.exists() else "wb") as file:
-            file.write(seconds.to_bytes(8, "little", signed=True))
-
-    set_clock(0)
-    monkeypatch.setenv("SHIFTED_CLOCK", str(shift))
-    monkeypatch.setenv("LD_PRELOAD", str(library))
-    return set_clock
 
 
 @pytest.mark.parametrize("shards", [1, 4])

@@ -46,11 +46,11 @@ def test_a_stall_is_reported_and_ends_with_the_operation(new_server, point, shar
     wait_until(lambda: int(persistence_info(client)[age]) > 0)
     assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
     wait_until(lambda: persistence_info(client)[status] == "err" and is_misconf(client("SET", "other", 1)))
-    assert f"{name} I/O is stalled" in server.log()
+    wait_until(lambda: f"{name} I/O is stalled" in server.log())
     assert client("GET", "key") == b"1"
     assert client("DEBUG", "FAILPOINT", point, "off") == "OK"
     wait_until(lambda: persistence_info(client)[status] == "ok" and client("SET", "other", 1) == "OK")
-    assert f"{name} I/O is no longer stalled" in server.log()
+    wait_until(lambda: f"{name} I/O is no longer stalled" in server.log())
 
 
 @pytest.mark.parametrize("shards", [1, 4])

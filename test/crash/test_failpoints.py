@@ -323,7 +323,7 @@ def test_a_failed_snapshot_keeps_the_previous_one(failpoint_server, failpoint, a
     client("DEBUG", "FAILPOINT", failpoint, action, 1)
     client("BGSAVE")
     wait_until(lambda: persistence_info(client)["rdb_last_bgsave_status"] == "err")
-    assert "could not be saved" in server.log()
+    wait_until(lambda: "could not be saved" in server.log())
     refused = client("SET", "a", 1)
     assert refused.code == "MISCONF" and "persist to disk" in refused
     kept = server.data_dir / "dump.rdb"

@@ -22,8 +22,9 @@ from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pic
 from flash_crashes import BUSY_TIER, crash_repeatedly
 from support.mounts import Disk
 from support.placement import client_on, keys_of, owner
+from support.replication import replicate_from
 from support.resp import Status
-from support.wait import let_time_pass, wait_for_info, wait_until
+from support.wait import let_time_pass, wait_until
 
 
 class FsyncProbe(threading.Thread):
@@ -224,8 +225,7 @@ def test_the_unapplied_writes_of_a_replica_survive_a_power_cut_under_always(disk
     primary = new_server(shards=2, args={"repl-diskless-sync-delay": 0})
     server = new_disk_server("always", shards=3, **{"repl-shard-streams": streams})
     writer, replica = primary.client(), server.client()
-    assert replica("REPLICAOF", "127.0.0.1", primary.port) == "OK"
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, primary.port)
     assert writer.pipeline(*(("RPUSH", key, "applied") for key in keys), "WAITAOF 0 1 0") == [1, 1, [0, 1]]
     assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
     for value in (b"received", b"the end"):

@@ -1,10 +1,12 @@
 """Counts the messages between shards, the stops and the rollbacks that some commands cause."""
 
 import re
+import statistics
 from contextlib import contextmanager
 from types import SimpleNamespace
 
 from support.resp import info_dict
+from support.stall import wait_until_idle
 
 
 def read_counters(client):
@@ -38,6 +40,12 @@ def counting(client):
     result.borrowers = after.borrowers - before.borrowers
     result.shard_stops = sum(after.stops) - sum(before.stops)
     result.stopped = {shard for shard, count in enumerate(after.stops) if count != before.stops[shard]}
+
+
+def at_rest(server, measure):
+    """The median of five results of measure(). A shard that is awake gets a message instead of a visit, so each begins when all are
+    asleep. Give the server `hz 1`: a tick then disturbs at most one result in a second."""
+    return statistics.median(wait_until_idle(server) or measure() for _ in range(5))
 
 
 def stop_count(client):

@@ -1,9 +1,11 @@
 """Stock replicas, a minimal replica that exposes the stream, and a random workload."""
 
+import time
+
 from support.resp import Error, info_dict
 from support.sample_data import describe
 from support.server import NEWER_PEERS, REDIS
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
 PEERS = [REDIS, *NEWER_PEERS]
@@ -11,6 +13,13 @@ PEERS = [REDIS, *NEWER_PEERS]
 
 def info(client, field):
     return info_dict(client("INFO"))[field]
+
+
+def replicate_from(replica, port):
+    """Returns the replica's connection once its link is up."""
+    assert replica("REPLICAOF", "127.0.0.1", port) == "OK"
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    return replica
 
 
 def start_replica(new_server, primary, program=REDIS, args=None):
@@ -29,6 +38,22 @@ def assert_equal_data(client, replica):
     ours, theirs = (describe(side, without_digest=[b""]) for side in (client, replica))
     for key in ours | theirs:
         assert ours.get(key) == theirs.get(key), f"{key}\nprimary: {ours.get(key)}\nreplica: {theirs.get(key)}"
+
+
+def increment_until_held(writers, keys, turns=30):
+    """Increments each key every 5 ms until its reply stays away or is an error, and returns the last replies."""
+    counts, active = [0] * len(keys), set(range(len(keys)))
+    for _ in range(turns):
+        for i in active:
+            writers[i].send("INCR", keys[i])
+        let_time_pass(0.005, "the load is paced")
+        deadline = time.monotonic() + 0.1
+        for i in list(active):
+            if writers[i].is_silent(max(0.001, deadline - time.monotonic())) or not isinstance(reply := writers[i].reply(), int):
+                active.remove(i)
+            else:
+                counts[i] = reply
+    return counts
 
 
 class RawReplica:

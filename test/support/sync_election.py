@@ -4,10 +4,9 @@ import contextlib
 import re
 import signal
 
-import pytest
 
 from support.resp import Closed, info_dict
-from support.sentinel import Deployment, fields
+from support.sentinel import fields
 from support.wait import wait_until
 
 STATE_FILE = "group-dump.rdb.state"
@@ -15,13 +14,6 @@ SLOT_BYTES = 8192  # of the state file: two durable slots, and the mirror
 SYNC = {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 60000}
 SYNC_LINES = [f"{name} {value}" for name, value in SYNC.items()]
 ALWAYS = ["appendonly yes", "appendfsync always"]
-
-
-@pytest.fixture
-def site():
-    deployment = Deployment()
-    yield deployment
-    deployment.stop()
 
 
 def ask(node, *command):

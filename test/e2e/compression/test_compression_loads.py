@@ -5,7 +5,7 @@ import pytest
 from support import slot_migration
 from support.cluster import create_cluster
 from support.databases import dbstats
-from support.replication import wait_for_replicas
+from support.replication import replicate_from, wait_for_replicas
 from support.resp import encode, info_dict
 from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, ON, OVERFULL, TRAINED, has, noise, overfill, records,
                                     start_compressed, stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
@@ -137,8 +137,7 @@ def test_a_replica_holds_what_its_primary_does(new_server, way):
     replica = new_server(shards=3, args=CACHE | ({} if way == "stream" else {"repl-diskless-load": way})).client()
     if way != "stream":
         overfill(client)
-    assert replica("REPLICAOF", "127.0.0.1", primary.port) == "OK"
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, primary.port)
     if way == "stream":
         overfill(client)
     wait_for_replicas(client)

@@ -398,10 +398,11 @@ def test_an_undeclared_cold_key_does_not_stall_its_shard(start, shards, command)
     store(client, BAD)
     client("RPUSH", "names", BAD)
     wait_until_cold(client)
-    fail(client, "read", "delay=300", 2)
+    fail(client, "read", "hang", 0, int(command[0] == "SORT"))  # which first reads its declared key
     client.send(*command)
     wait_until(lambda: info(others[0], "borrowers") == "1")
-    assert [other("INCR", f"{{{BAD}}}warm") for other in others] == list(range(1, shards + 1))
+    assert [other("INCR", f"{{{BAD}}}new{i}") for i, other in enumerate(others)] == [1] * shards
+    fail(others[0], "read", "off")
     assert client.reply() in (value(BAD), [value(BAD)])
     assert info(client, "flash_blocking_reads") == "0"
 

@@ -9,7 +9,7 @@ from support.cluster import create_cluster
 from support.failpoints import failpoint_program
 from support.guides import code_blocks
 from support.placement import keys_of
-from support.replication import DEBUG, RawReplica, info
+from support.replication import DEBUG, RawReplica, info, replicate_from
 from support.resp import Error
 from support.slot_migration import KEYS, start_until, status, wait_for_state  # noqa: F401
 from support.wait import wait_for_info, wait_until
@@ -75,8 +75,7 @@ def test_the_mark_follows_a_model_in_every_copy(new_server, flash_dir, has_flash
     server = new_server(shards=3, args=ARGS | {"appendonly": "yes"} | flash)
     client, replica, rng = server.client(), new_server(shards=2, args=ARGS).client(), random.Random(1)
     payload = client.pipeline("HSETEX h EX 5000 FIELDS 1 f v", "DUMP h", "SADD set a", bless("set"))[1]
-    replica("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, server.port)
     marks = {"set": True}
     for step in range(250):
         a, b = (f"k{i}" for i in rng.sample(range(12), 2))
@@ -207,8 +206,7 @@ def test_a_pinned_level_lets_a_disconnected_older_replica_return(new_server):
 def test_copy_adds_a_mark_only_for_a_user_who_may_bless_the_destination(new_server, shards):
     server = new_server(shards=shards, args=ARGS | {"appendonly": "yes"})
     admin, tenant, replica = server.client(), server.client(), new_server(args=ARGS | {"repl-feature-level": "8.8"}).client()
-    replica("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, server.port)
     admin.pipeline("MSET k v kept v", bless("k"), bless("kept"), "ACL SETUSER u on nopass ~* +@all -bless (+bless ~own)")
     assert tenant.pipeline("AUTH u any", "COPY k own", "COPY k kept REPLACE") == ["OK", 1, 1]
     for tag in "{k}", "{a}", "{b}", "{c}":
@@ -246,8 +244,7 @@ def test_the_full_sync_of_an_older_replica_stops_the_write_unless_the_last_was_r
 def test_redis_8_12_gets_the_mark_and_an_older_replica_in_a_chain_does_not(new_server):
     server, middle = new_server(shards=2, args=ARGS | {"repl-redis8-version": "8.12"}), new_server(args=ARGS)
     client = server.client()
-    middle.client()("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(middle.client(), "replication", "master_link_status", "up")
+    replicate_from(middle.client(), server.port)
     new, old = RawReplica(server, options=("capa", "rdb-channel-repl")), RawReplica(middle)
     assert client.pipeline("SET k v", bless("k")) == ["OK", 1]
     assert new.rdb.startswith(b"REDIS0017") and new.writes(client)[-1] == "BLESS SET k NO-EVICT"

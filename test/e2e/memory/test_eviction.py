@@ -7,7 +7,7 @@ import random
 import pytest
 
 from support.pipelines import run_all
-from support.resp import Error, info_dict
+from support.resp import Error, info_dict, info_number as stat
 
 pytestmark = pytest.mark.parametrize("server", [(1, "io_uring"), (4, "io_uring"), (16, "epoll")], indirect=True,
                                      ids=lambda pair: f"{pair[0]}-{pair[1]}")
@@ -16,10 +16,6 @@ MB = 1 << 20
 VALUE = bytes(4000)
 KEYS = 2000  # of VALUE: 8 MB
 HOUR_MS = 3600 * 1000
-
-
-def stat(client, name):
-    return int(info_dict(client("INFO", "everything"))[name])
 
 
 run = functools.partial(run_all, depth=20)

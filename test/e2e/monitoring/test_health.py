@@ -13,8 +13,9 @@ from support.failpoints import failpoint_program
 from support.metrics import get, scrape, start_with_metrics
 from support.placement import client_on, keys_of
 from support.rdb_bytes import crc64
+from support.replication import replicate_from
 from support.resp import encode, info_dict
-from support.sentinel import Deployment, Node
+from support.sentinel import Node
 from support.wait import wait_for_info, wait_until
 
 FAILPOINTS = {"appendonly": "yes", "enable-debug-command": "yes"}
@@ -28,8 +29,7 @@ def fail_aof(call, action="enospc"):
 
 def follow(new_server, primary, **options):
     replica = new_server(**options)
-    assert replica.client()("REPLICAOF", "127.0.0.1", primary.port) == "OK"
-    wait_for_info(replica.client(), "replication", "master_link_status", "up")
+    replicate_from(replica.client(), primary.port)
     return replica
 
 
@@ -281,34 +281,24 @@ def test_a_replaced_primary_serves_no_stale_keys_beside_its_stuck_script(new_ser
     primary.server.kill()
 
 
-def test_writes_that_waited_for_a_script_go_to_the_new_primary(new_server):
+def test_writes_that_waited_for_a_script_go_to_the_new_primary(new_server, set_clock):
     """The replaced primary would acknowledge them, and then lose them in its full sync."""
     args = {"busy-reply-threshold": 600000, "visiting": "no", "move-clients": "no"}
-    for seconds in (3.5, 10, 30):  # the script cannot see the failover, and must outlast it
-        primary, _, _, replica = cluster_with(new_server, 1, args=args)
-        runner, *writers = [client_on(primary.server, shard) for shard in (1, 0, 1)]
-        set_timeout([primary], 1000)
-        runner.send("EVAL", f"local stop = os.clock() + {seconds} while os.clock() < stop do end", 1, KEY)
-        runner.send("INCR", KEY)
-        nodes_conf = primary.server.data_dir / "nodes.conf"
-        wait_until(lambda: "myself,slave" in nodes_conf.read_text() or not runner.is_silent(0.01), seconds=90)
-        for writer, key in zip(writers, ("b", KEY)):
-            writer.send("INCR", key)
-        if runner.is_silent(0.01):
-            break
-    wait_until(lambda: not runner.is_silent(0.1), seconds=90)
+    primary, _, _, replica = cluster_with(new_server, 1, args=args)
+    runner, *writers = [client_on(primary.server, shard) for shard in (1, 0, 1)]
+    set_timeout([primary], 1000)
+    runner.send("EVAL", "while os.clock() < 1000 do end", 1, KEY)
+    runner.send("INCR", KEY)
+    wait_until(lambda: "myself,slave" in (primary.server.data_dir / "nodes.conf").read_text(), seconds=90)
+    for writer, key in zip(writers, ("b", KEY)):
+        writer.send("INCR", key)
+    assert runner.is_silent(0.1)
+    set_clock(cpu_seconds=1000)
     assert runner.reply() is None
     assert [str(writer.reply()).split()[::2] for writer in (runner, *writers)] == [["MOVED", replica.address]] * 3
 
 
 # ---- sentinels ----
-
-@pytest.fixture
-def site():
-    deployment = Deployment()
-    yield deployment
-    deployment.stop()
-
 
 def test_a_sentinel_hears_from_a_primary_with_a_busy_command(site):
     primary = site.add_data("busy-reply-threshold 100", "shards 1", program=None)

@@ -4,13 +4,16 @@ SCAN is not among them. A call that may return all keys must see them at one mom
 
 import re
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
 from support import stall
+from support.counts import at_rest
 from support.placement import client_on, keys_of
+from support.replication import replicate_from
 from support.resp import info_dict
-from support.wait import wait_for_info, wait_until
+from support.wait import wait_for_info
 
 SHARDS = 64
 
@@ -34,27 +37,26 @@ def cost(client, command):
 
 
 def test_polling_leaves_sleeping_shards_alone(new_server):
-    client = new_server(shards=SHARDS).client()
+    client = (server := new_server(shards=SHARDS, args={"hz": 1})).client()
     client.do("SET a 1 EX 1000")
-    for command, limit in MESSAGES_MAX.items():  # a shard that is awake for its tick gets a message
-        wait_until(lambda command=command, limit=limit: cost(client, command) <= limit)
+    for command, limit in MESSAGES_MAX.items():
+        assert at_rest(server, partial(cost, client, command)) <= limit, command
     assert b"shard_0" not in client("INFO")
 
 
 def test_the_offset_includes_a_write_without_a_message_to_every_shard(new_server):
-    primary = new_server(shards=SHARDS, args={"repl-diskless-sync-delay": 0})
+    primary = new_server(shards=SHARDS, args={"hz": 1})
     client, replica = primary.client(), new_server(shards=1).client()
-    replica("REPLICAOF", "127.0.0.1", primary.port)
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, primary.port)
 
-    def is_cheap():
+    def messages():
         before = total(client, "messages", "stats_requests")
         replies = [client.pipeline("SET a 1", "INFO")[1] for _ in range(3)]
         first, second, third = (int(info_dict(text)["master_repl_offset"]) for text in replies)
         assert first < second < third
-        return total(client, "messages", "stats_requests") - before < SHARDS
+        return total(client, "messages", "stats_requests") - before
 
-    wait_until(is_cheap)
+    assert at_rest(primary, messages) < SHARDS
 
 
 def test_command_statistics_take_no_memory_per_shard(new_server):
@@ -96,8 +98,7 @@ def test_concurrent_readers_see_every_answered_command(new_server, visiting):
 def test_polling_stops_no_shard_that_has_lent_a_key(new_server, poll):
     server = new_server(shards=4, args=stall.ARGS)
     replica = new_server(shards=1).client()
-    replica("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, server.port)
     writer, poller, first, bystander = (client_on(server, shard) for shard in (0, 0, 0, 1))
     (lent, other), (far,) = keys_of(1, 4, 2), keys_of(3, 4)
     writer("MSET", lent, 1, other, 2)

@@ -92,14 +92,13 @@ def test_a_stall_is_named_until_it_ends_but_a_pause_or_a_slow_disk_is_not(new_se
     for reason, (_, status, text) in INCIDENTS.items():
         server, client = servers[reason], servers[reason].client()
         wait_until(lambda: "writes are stalled" in server.log())
-        assert (info(client, "stall_reason"), info(client, "health_status")) == (reason, status)
+        wait_until(lambda: (info(client, "stall_reason"), info(client, "health_status")) == (reason, status))
         wait_until(lambda: text in get(server, "/readyz")[1])
         assert status == "loading" or client("PING") == "PONG"
         next(runs[reason], None)
         wait_for_info(client, "server", "health_status", "ok")
         assert client("SET", "a", 3) == "OK"
-        wait_until(lambda: f"The stall of writes has ended ({reason})" in server.log())
-        assert info(client, "stall_reason") == "none"
+        wait_until(lambda: f"The stall of writes has ended ({reason})" in server.log() and info(client, "stall_reason") == "none")
     for server in paused, slow:
         assert "stalled" not in server.log() and get(server, "/readyz")[0] == 200
     next(slow_disk, None)

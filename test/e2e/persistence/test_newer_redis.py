@@ -12,7 +12,7 @@ from contextlib import closing
 
 import pytest
 
-from support import cold
+from support import cold, stall
 from support.cluster import create_cluster
 from support.fake_primary import FakePrimary
 from support.rdb_bytes import dump, length, listpack, module_body, module_fields, rdb_file, record, string
@@ -21,7 +21,7 @@ from support.resp import Error, encode
 from support.sample_data import pairs
 from support.server import tool
 from support.slot_migration import start_until, status, wait_for_state  # noqa: F401
-from support.wait import wait_for_info, wait_until
+from support.wait import suspended, wait_for_info, wait_until
 
 MB = 1 << 20
 NAMES, VALUES = [b"7", b"zip", b"name", b"a-rather-long-name-" * 3], [b"x", b"42", b"", b"y"]
@@ -290,15 +290,15 @@ def test_a_replica_keeps_its_data_if_the_expanded_values_do_not_fit(new_server, 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_the_expansion_of_a_bitmap_can_be_killed(new_server):
     server = new_server(shards=1, args={"busy-reply-threshold": 1})
-    client, other = server.client(), server.client()
-
-    def is_killed():
-        assert client("SET", "k", "old") == "OK"
+    first, client, last = clients = [server.client() for _ in range(3)]
+    assert client("SET", "k", "old") == "OK"
+    stall.settle(*clients)
+    stall.wait_until_idle(server)
+    with suspended(server):  # the kernel may report the sockets in either direction
+        first.send("SCRIPT", "KILL")
         client.send("RESTORE", "k", 0, dump(bitmap(256 * MB), 17), "REPLACE")
-        other("SCRIPT", "KILL")
-        return "killed" in client.reply()
-
-    wait_until(is_killed)
+        last.send("SCRIPT", "KILL")
+    assert "killed" in client.reply()
     assert client("GET", "k") == b"old" and "corrupt" not in server.log()
 
 

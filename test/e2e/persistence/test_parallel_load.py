@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from support.memory import growth_below
-from support.replication import DEBUG, PEERS
+from support.replication import DEBUG, PEERS, replicate_from
 from support.server import Server, free_port, tool
 from support.wait import wait_for_info
 
@@ -98,8 +98,7 @@ def test_an_aof_base_has_an_index(new_server, saved):
 def test_a_replica_verifies_and_loads_in_parallel_and_so_does_its_restart(new_server, saved, shards, is_diskless):
     assert saved.client()("CONFIG", "SET", "repl-diskless-sync", is_diskless) == "OK"
     replica = new_server(shards=shards, args=ARGS)
-    assert replica.client()("REPLICAOF", "127.0.0.1", saved.port) == "OK"
-    wait_for_info(replica.client(), "replication", "master_link_status", "up")
+    replicate_from(replica.client(), saved.port)
     assert replica.client().pipeline("REPLICAOF NO ONE")[0] == "OK"
     check_loaded(replica, saved, passes=2)
     assert sum(bytes_read(replica)) > 2 * len(saved.rdb) * 0.95
@@ -172,6 +171,5 @@ def test_a_replica_does_not_hold_a_large_value_twice(new_server, tiered, kind, s
     replica = new_server(shards=shards, args=ARGS | {"repl-diskless-load": "swapdb" if source == "socket" else "disabled"})
     client = replica.client()
     with growth_below(replica, limit_mb * MB):
-        assert client("REPLICAOF", "127.0.0.1", primary.port) == "OK"
-        wait_for_info(client, "replication", "master_link_status", "up")
+        replicate_from(client, primary.port)
     assert client("DEBUG", "DIGEST") == primary.client()("DEBUG", "DIGEST")

@@ -7,19 +7,12 @@ import pytest
 from support.cluster import Node, create_cluster, meet, replicate
 from support.metrics import fetch
 from support.resp import info_dict
-from support.sentinel import PEER, Deployment
+from support.sentinel import PEER
 from support.server import free_port
 from support.sync_election import block_state_file
 from support.wait import suspend, wait_until
 
 SYNC = "min-replicas-to-ack 1"
-
-
-@pytest.fixture
-def site():
-    deployment = Deployment()
-    yield deployment
-    deployment.stop()
 
 
 def answer(node):

@@ -14,8 +14,8 @@ from support.mounts import mounted
 from support.resp import Closed, Error
 from support.sentinel import FAST
 from support.server import ServerDied, free_port
-from support.sync_election import (ALWAYS, STATE_FILE, SYNC_LINES, ask, await_failover, block_state_file, crash, deploy,  # noqa: F401
-                                   force_failover, increment, lose_page_cache, site, state, term_of, wait_for_aofs,
+from support.sync_election import (ALWAYS, STATE_FILE, SYNC_LINES, ask, await_failover, block_state_file, crash, deploy,
+                                   force_failover, increment, lose_page_cache, state, term_of, wait_for_aofs,
                                    wait_for_membership, write_to_all)
 from support.wait import wait_for_info, wait_until
 

@@ -4,7 +4,7 @@ import pytest
 
 from support.cluster import Node, create_cluster, meet, replicate
 from support.slot_migration import Gate
-from support.sync_election import SYNC_LINES, ask, deploy, site, state, wait_for_membership  # noqa: F401
+from support.sync_election import SYNC_LINES, ask, deploy, state, wait_for_membership
 from support.wait import wait_until
 
 STOPS = pytest.mark.parametrize("stop", ["kill", "terminate"])

@@ -8,7 +8,7 @@ from support.cluster import create_cluster
 from support.replication import DEBUG
 from support.sentinel import Deployment
 from support.sentinel_handover import deploy_watched, state
-from support.sync_election import ask, deploy, site  # noqa: F401
+from support.sync_election import ask, deploy
 from support.wait import suspended, wait_until
 
 KEYS = [f"{{b}}{i}" for i in range(100)]

@@ -8,8 +8,7 @@ import signal
 import pytest
 
 from support.cluster import create_cluster
-from support.sync_election import (STATE_FILE, ask, deploy, force_failover, increment, lose_page_cache, site, state,  # noqa: F401
-                                   wait_for_membership)
+from support.sync_election import (STATE_FILE, ask, deploy, force_failover, increment, lose_page_cache, wait_for_membership)
 from support.wait import suspend, wait_until
 
 

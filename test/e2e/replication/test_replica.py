@@ -17,7 +17,7 @@ from support.failpoints import failpoint_program
 from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, make_rdb
 from support.guides import code_blocks
 from support.replica import catch_up, connect, fake, follow, follow_fake, node, wait_for_link  # noqa: F401
-from support.replication import FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info
+from support.replication import FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info, replicate_from
 from support.resp import Error, info_dict
 from support.sample_data import commands_of, fill
 from support.server import REDIS
@@ -180,8 +180,7 @@ def test_a_write_to_a_missing_database_stops_the_link_and_names_the_directive(no
     for lines in (["SELECT 2", "SET b 1"], ["SELECT 2", "FLUSHDB"], ["MOVE a 2"], ["COPY a b DB 2"], ["SWAPDB 0 2"],
                   ["MULTI", "SET b 1", "SELECT 2", "SET c 1", "EXEC"]):
         primary.pipeline("SELECT 0", "FLUSHALL", "SET a 1")
-        assert replica("REPLICAOF", "127.0.0.1", primary.server.port) == "OK"
-        wait_for_info(replica, "replication", "master_link_status", "up")
+        replicate_from(replica, primary.server.port)
         primary.pipeline(*lines)
         wait_until(lambda: info(replica, "master_link_status") == "down")
         assert "as many `databases` as the primary" in wait_until(lambda: info_dict(replica("INFO")).get("master_link_error")), lines

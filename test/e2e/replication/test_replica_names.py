@@ -8,8 +8,9 @@ import pytest
 from support.replica import CROSSED, NEW, renames
 from support.replication import (DEBUG, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info, start_replica,
                                  wait_for_replicas)
+from support.replication import replicate_from
 from support.server import REDIS, tool
-from support.wait import wait_for_info, wait_until
+from support.wait import wait_until
 
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-diskless-sync-delay": 0}
 SWAP = ["LPUSH tmp", "RPUSH LPUSH", "tmp RPUSH"]
@@ -81,8 +82,7 @@ def follow(new_server, primary, args, **options):
     """Returns a new Basalt replica and its client, once it is in sync."""
     server = new_server(args=ARGS | args, **options)
     client = server.client()
-    client("REPLICAOF", "127.0.0.1", primary.port)
-    wait_for_info(client, "replication", "master_link_status", "up")
+    replicate_from(client, primary.port)
     return server, client
 
 
@@ -178,8 +178,7 @@ def test_one_write_does_not_lock_a_stock_replica_out_for_good(new_server):
 def test_a_chained_stock_replica_is_dropped_before_a_renamed_command(new_server):
     server, middle = (new_server(args=ARGS | renames("SADD add")) for _ in range(2))
     client, relay = server.client(), middle.client()
-    relay("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(relay, "replication", "master_link_status", "up")
+    replicate_from(relay, server.port)
     chained = RawReplica(middle)
     client.do("SET a 1")
     assert chained.writes(client) == ["SELECT 0", "SET a 1"]

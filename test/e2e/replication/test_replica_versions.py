@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from support.reference import find_peer
-from support.replication import DEBUG, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
-from support.wait import wait_for_info, wait_until
+from support.replication import DEBUG, RawReplica, assert_equal_data, info, replicate_from, start_replica, wait_for_replicas
+from support.wait import wait_until
 
 REDIS_8 = find_peer("Redis server v=8.8.")
 needs_redis_8 = pytest.mark.skipif(not REDIS_8, reason="needs Redis 8.8")
@@ -67,8 +67,7 @@ def test_the_way_back_to_redis_8_needs_no_setting_and_no_full_sync(new_server, s
     redis = new_server(program=REDIS_8, args=ARGS | NO_CHANNEL | {"repl-diskless-sync-delay": 0})
     basalt = new_server(shards=shards, args=ARGS)
     old, new = redis.client(), basalt.client()
-    new("REPLICAOF", "127.0.0.1", redis.port)
-    wait_for_info(new, "replication", "master_link_status", "up")
+    replicate_from(new, redis.port)
     wait_until(lambda: b"state=online" in old("INFO", "replication"))
     assert old("FAILOVER", "TO", "127.0.0.1", basalt.port) == "OK"
     wait_until(lambda: new.do(FIELD_TTL) == 1)
@@ -81,8 +80,7 @@ def test_the_way_back_to_redis_8_needs_no_setting_and_no_full_sync(new_server, s
 def test_a_basalt_primary_says_nothing_about_the_versions_of_its_replicas(new_server):
     first, second = new_server(args=ARGS), new_server(args=ARGS)
     client = second.client()
-    client("REPLICAOF", "127.0.0.1", first.port)
-    wait_for_info(client, "replication", "master_link_status", "up")
+    replicate_from(client, first.port)
     assert RawReplica(second).rdb[:9] == b"REDIS0010"
 
 

@@ -239,7 +239,7 @@ def test_a_replica_that_stops_reading_is_dropped_at_the_output_limit(primary):
     client, _stuck, healthy = primary.client(), RawReplica(primary), RawReplica(primary)
     client("CONFIG", "SET", "client-output-buffer-limit", "replica 2mb 0 0")
     wait_until(lambda: client("SET", "k", "x" * 500_000) and healthy.writes(client) and info(client, "connected_slaves") == "1")
-    assert "exceeds client-output-buffer-limit" in primary.log()
+    wait_until(lambda: "exceeds client-output-buffer-limit" in primary.log())
     wait_for_info(client, "replication", "repl_backlog_histlen", 1 << 20)
 
 

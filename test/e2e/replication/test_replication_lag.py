@@ -1,19 +1,17 @@
 """A primary sends each write on the standard stream before a reply shows it, and a slow replica does not stall it."""
 
 import subprocess
-import time
 
 import pytest
 
 from support import stall
 from support.placement import client_on, keys_of, shard_of
-from support.replication import DEBUG, RawReplica, info, wait_for_replicas
+from support.replication import DEBUG, RawReplica, increment_until_held, info, wait_for_replicas
 from support.resp import Error
 from support.server import REDIS
-from support.wait import let_time_pass, suspended, wait_for_info, wait_until
+from support.wait import suspended, wait_for_info, wait_until
 
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "save": ""}
-WINDOW_SECONDS = 0.005
 SCRIPT = "redis.call('incr', KEYS[1]) while true do end"
 
 
@@ -26,22 +24,6 @@ def start_pair(new_server, shards):
 
 def replica_shard(client):
     return int(client("CLIENT", "LIST", "TYPE", "replica").split(b"io-thread=")[1].split()[0])
-
-
-def count_acknowledged(writers, keys):
-    """Increments each key every WINDOW_SECONDS, until its reply stays away or is an error."""
-    counts, active = [0] * len(keys), set(range(len(keys)))
-    for _ in range(20):
-        for i in active:
-            writers[i].send("INCR", keys[i])
-        let_time_pass(WINDOW_SECONDS, "the shard gets stuck meanwhile")
-        deadline = time.monotonic() + 0.05
-        for i in list(active):
-            if writers[i].is_silent(max(0.001, deadline - time.monotonic())) or not isinstance(reply := writers[i].reply(), int):
-                active.remove(i)
-            else:
-                counts[i] = reply
-    return counts
 
 
 @pytest.mark.axes("tls")
@@ -105,7 +87,7 @@ def test_a_stuck_shard_loses_no_acknowledged_write(new_server, shards, where, ho
         stuck.send("LCS", *names, "LEN")
     else:
         stuck.send("EVAL", SCRIPT, 1, keys_of(shard, shards, 9)[8])
-    counts = count_acknowledged(writers, keys)
+    counts = increment_until_held(writers, keys)
     server.kill()
     survivor = replica.client()
     wait_for_info(survivor, "replication", "master_link_status", "down")

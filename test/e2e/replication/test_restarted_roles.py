@@ -13,7 +13,7 @@ from support.resp import WAIT_SECONDS_MAX, Closed
 from support.sentinel import FAST
 from support.sentinel_handover import CHANNEL, deploy, deploy_watched, named_port, state
 from support.server import can_listen_on
-from support.sync_election import STATE_FILE, ask, site  # noqa: F401
+from support.sync_election import STATE_FILE, ask
 from support.wait import wait_until
 
 

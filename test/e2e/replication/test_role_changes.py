@@ -3,7 +3,7 @@
 import pytest
 
 from support.sentinel import Node
-from support.sync_election import SYNC_LINES, ask, deploy, increment, site, state, wait_for_membership  # noqa: F401
+from support.sync_election import SYNC_LINES, ask, deploy, increment, state, wait_for_membership
 from support.wait import wait_until
 
 

@@ -13,8 +13,8 @@ from support.cluster import Node, create_cluster, meet, replicate
 from support.resp import Client
 from support.sentinel import FAST
 from support.server import can_listen_on
-from support.sync_election import (ALWAYS, STATE_FILE, ask, await_failover, block_state_file, crash, deploy, force_failover,  # noqa: F401
-                                   increment, lose_page_cache, members, saved_record, site, state, wait_for_aofs,
+from support.sync_election import (ALWAYS, STATE_FILE, ask, await_failover, block_state_file, crash, deploy, force_failover,
+                                   increment, lose_page_cache, members, saved_record, state, wait_for_aofs,
                                    wait_for_membership, write_to_all)
 from support.wait import let_time_pass, suspend, wait_until
 

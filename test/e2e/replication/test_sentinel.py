@@ -15,20 +15,13 @@ from support import network
 from support.failpoints import failpoint_program
 from support.guides import code_blocks
 from support.resp import info_dict
-from support.sentinel import PEER, Deployment, fields
+from support.sentinel import PEER, fields
 from support.sentinel_handover import state
 from support.server import ROOT, ServerDied, can_listen_on, free_port, program_under_test
 from support.wait import suspend, wait_until
 
 NODE = Path(__file__).parents[1] / "node"
 A, B = b"a" * 40, b"b" * 40
-
-
-@pytest.fixture
-def site():
-    deployment = Deployment()
-    yield deployment
-    deployment.stop()
 
 
 def vote(sentinel, epoch, candidate):

@@ -15,7 +15,7 @@ import pytest
 from support.resp import Closed, Error
 from support.sentinel import FAST, PEER
 from support.sentinel_handover import CHANNEL, NEVER_MS, deploy, named_port, state
-from support.sync_election import STATE_FILE, ask, site  # noqa: F401
+from support.sync_election import STATE_FILE, ask
 from support.wait import suspend, wait_until
 
 ALWAYS = "shutdown-on-sigterm failover"

@@ -1,7 +1,7 @@
 """Nodes that a sentinel knows only from a membership of min-replicas-to-ack. Redis and Valkey have no such setting."""
 
 from support.sentinel import FAST, Deployment
-from support.sync_election import ask, deploy, increment, site, state  # noqa: F401
+from support.sync_election import ask, deploy, increment, state
 from support.wait import wait_until
 
 

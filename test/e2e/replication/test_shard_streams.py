@@ -7,14 +7,13 @@ import re
 import signal
 import socket
 import subprocess
-import time
 
 import pytest
 
 from support import cluster, tls
 from support.placement import client_on, keys_of, shard_of
 from support.replica import connect
-from support.replication import NEWER_PEERS, WRITES, RawReplica, Workload, info, wait_for_replicas
+from support.replication import NEWER_PEERS, WRITES, RawReplica, Workload, increment_until_held, info, wait_for_replicas
 from support.resp import Error, encode
 from support.sentinel import Deployment
 from support.server import program_under_test
@@ -28,22 +27,6 @@ LOOP = "redis.call('incr', KEYS[1]) while true do end"
 
 
 # ---- acknowledged writes ----
-
-def increment_until_held(writers, keys, turns=30):
-    """Increments each key every 5 ms until its reply stays away or is an error, and returns the last replies."""
-    counts, active = [0] * len(keys), set(range(len(keys)))
-    for _ in range(turns):
-        for i in active:
-            writers[i].send("INCR", keys[i])
-        let_time_pass(0.005, "the load is paced")
-        deadline = time.monotonic() + 0.1
-        for i in list(active):
-            if writers[i].is_silent(max(0.001, deadline - time.monotonic())) or not isinstance(reply := writers[i].reply(), int):
-                active.remove(i)
-            else:
-                counts[i] = reply
-    return counts
-
 
 def assert_none_lost(survivor, keys, counts):
     found = counts_of(survivor, keys)
@@ -180,7 +163,7 @@ def test_a_stopped_replica_stalls_nothing_and_is_dropped_at_its_limit(node):
     for _ in range(50):
         assert primary("SET", KEYS[0], b"y" * (1 << 20)) == "OK"
     wait_for_info(primary, "replication", "connected_slaves", 0)
-    assert "exceeds client-output-buffer-limit" in primary.server.log() and info(primary, "evicted_keys") == "0"
+    wait_until(lambda: "exceeds client-output-buffer-limit" in primary.server.log() and info(primary, "evicted_keys") == "0")
     replica.server.process.send_signal(signal.SIGCONT)
     assert_same(primary, replica)
     wait_for_info(primary, "replication", "repl_link0", f"ip=127.0.0.1,port={replica.server.port},streams=4,lag_bytes=0,unsent_bytes=0")

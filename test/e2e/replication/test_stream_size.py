@@ -9,10 +9,10 @@ import pytest
 from support.cluster import create_cluster
 from support.fake_primary import FakePrimary
 from support.reference import find_peer
-from support.replication import DEBUG, PEERS, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
+from support.replication import DEBUG, PEERS, RawReplica, assert_equal_data, info, replicate_from, start_replica, wait_for_replicas
 from support.resp import Error, encode, split_line
 from support.server import NEWER_PEERS
-from support.wait import let_time_pass, suspend, wait_for_info, wait_until
+from support.wait import let_time_pass, suspend, wait_until
 
 REDIS_8 = find_peer("Redis server v=8.8.")
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-diskless-sync-delay": 0}
@@ -139,8 +139,7 @@ def test_a_stock_replica_at_the_end_of_a_chain_gets_the_result(new_server):
     chain = [new_server(args=ARGS) for _ in range(3)]
     clients = [server.client() for server in chain]
     for primary, replica in zip(chain, clients[1:]):
-        replica("REPLICAOF", "127.0.0.1", primary.port)
-        wait_for_info(replica, "replication", "master_link_status", "up")
+        replicate_from(replica, primary.port)
     last = RawReplica(chain[-1])
     for primary in (clients[1], clients[0]):  # the news travels with the acknowledgements
         clients[0].do("SET a y")

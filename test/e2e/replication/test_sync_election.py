@@ -13,8 +13,8 @@ from support.rdb_bytes import crc64
 from support.resp import Error
 from support.sentinel import FAST, PEER, Deployment
 from support.server import program_under_test
-from support.sync_election import (STATE_FILE, SYNC, SYNC_LINES, ask, deploy, force_failover, increment, members,  # noqa: F401
-                                   saved_record, site, state, term_of, wait_for_membership)
+from support.sync_election import (STATE_FILE, SYNC, SYNC_LINES, ask, deploy, force_failover, increment, members,
+                                   saved_record, state, term_of, wait_for_membership)
 from support.sync_failover import GROUPS, Setup
 from support.wait import suspend, suspended, wait_until
 

@@ -268,7 +268,7 @@ def test_a_full_disk_keeps_the_old_data_and_the_sync_is_repeated(node):
     replica("DEBUG", "FAILPOINT", "snapshot_write", "enospc")
     replica("REPLICAOF", "127.0.0.1", primary.server.port)
     wait_for_failures(replica, 1)
-    assert "No space left on device; free some space" in replica.server.log()
+    wait_until(lambda: "No space left on device; free some space" in replica.server.log())
     assert_old_data(replica)
     replica("DEBUG", "FAILPOINT", "snapshot_write", "off")
     finish_sync(primary, replica)

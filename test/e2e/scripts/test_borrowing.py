@@ -524,16 +524,15 @@ def test_a_script_does_not_see_a_key_that_has_expired_before_a_later_one(suspend
     assert s.runner.reply() == [0, 0]
 
 
-def test_a_cold_key_expires_while_a_script_waits_for_it(new_server):
+def test_a_cold_key_expires_while_a_script_waits_for_it(new_server, set_clock):
     """Its owner lends it without its value, although the script's time is earlier."""
     s = Suspended(new_server(shards=4, args={"move-clients": "no", "enable-debug-command": "yes", **stall.ARGS}, tier=flash.SPILL_ALL))
     script = REVEAL + "redis.call('incr', ARGV[1]) return redis.call('get', ARGV[2])"
     s.runner("EVAL", script, 0, *hidden(s.held, s.late))
-    s.other.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", ("DEL", s.held), ("SET", s.late, "x" * 300, "PX", 500))
+    s.other.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", ("DEL", s.held), ("SET", s.late, "x" * 300, "EX", 1000))
     wait_until(lambda: int(info_dict(s.other("INFO", "flash"))["flash_keys"]) == s.other("DBSIZE"))
-    with stall.stalled(s.server, 3):
-        s.runner.send("EVAL", script, 0, *hidden(s.held, s.late))
-        let_time_pass(0.6, "the key expires")
+    with s.waiting("EVAL", script, 0, *hidden(s.held, s.late)):
+        set_clock(1001)
     assert s.runner.reply() is None and s.other("GET", s.held) == b"1"
 
 

@@ -9,9 +9,10 @@ import pytest
 
 from support import stall
 from support.metrics import start_with_metrics
-from support.placement import client_on, keys_of, owner
+from support.placement import client_on, keys_of, one_key_per_shard, owner
+from support.replication import replicate_from
 from support.resp import Closed, Error, Status, encode
-from support.wait import let_time_pass, suspend, wait_for_info, wait_until
+from support.wait import let_time_pass, suspended, wait_until
 
 BUSY = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 BUSY_FUNCTION = BUSY.replace("SCRIPT KILL", "FUNCTION KILL")
@@ -176,16 +177,15 @@ def test_only_shutdown_stops_a_script_that_has_written(new_server, kind):
     assert client("MGET", "before", "key") == [b"1", None]
 
 
-def test_a_script_that_has_written_runs_to_completion(new_server, kind):
+def test_a_script_that_has_written_runs_to_completion(new_server, set_clock, kind):
     server = new_server(**kind)
     runner, other = server.client(timeout=30), server.client(timeout=30)
-    text = "redis.call('set', KEYS[1], 1) local t = os.clock() while os.clock() < t + 0.5 do end return 'end'"
+    text = "redis.call('set', KEYS[1], 1) while os.clock() < 1000 do end return 'end'"
     runner.send("EVAL", text, 1, "key")
     await_log(server, "Slow script detected")
-    other.send("GET", "key")
-    assert runner.reply() == b"end"
-    assert other.reply() in (BUSY, b"1")  # the latter if the script has already finished
-    assert other("GET", "key") == b"1"
+    assert other("GET", "key") == BUSY
+    set_clock(cpu_seconds=1000)
+    assert runner.reply() == b"end" and other("GET", "key") == b"1"
 
 
 def test_shutdown_stops_a_script_that_has_not_written(new_server, kind):
@@ -259,22 +259,18 @@ def test_shutdown_sent_before_the_busy_threshold(new_server):
 
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 def test_an_earlier_reply_is_not_delayed_by_a_writing_script(new_server, fsync):
-    """One event loop iteration replies to the first client and runs the second client's script."""
-    def reply_to_reader():
-        server = new_server(shards=1, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
-        reader, writer, other = clients = [server.client() for _ in range(3)]
-        assert [client("PING") for client in clients] == ["PONG"] * 3
-        suspend(server.process)
-        reader.send("GET", "key")
+    """One event loop iteration replies to a reader and runs the script. The kernel may report the sockets in either direction."""
+    server = new_server(shards=1, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
+    first, writer, last = clients = [server.client() for _ in range(3)]
+    stall.settle(*clients)
+    stall.wait_until_idle(server)
+    with suspended(server):
+        first.send("GET", "key")
         writer.send("EVAL", "redis.call('set', KEYS[1], 1) " + FOREVER, 1, "key")
-        server.process.send_signal(signal.SIGCONT)
-        reply = reader.reply()
-        assert await_busy(other, "PING") == BUSY
-        other.send("SHUTDOWN", "NOSAVE")
-        server.wait_for_exit()
-        return reply
-
-    assert any(reply_to_reader() is None for _ in range(3))  # the reply is BUSY if the server has read the script first
+        last.send("GET", "key")
+    assert {first.reply(), last.reply()} == {None, BUSY}
+    last.send("SHUTDOWN", "NOSAVE")
+    server.wait_for_exit()
 
 
 def assert_writes_continue(client, key):
@@ -380,21 +376,15 @@ def test_a_script_with_few_slow_commands_becomes_busy(new_server):
 
 @pytest.mark.own_shards("needs its keys or clients on certain shards")
 def test_earlier_pipeline_replies_are_sent_while_a_script_runs(new_server):
-    """For one of the two keys, the script runs on the connection's own shard."""
+    """The script runs on the connection's own shard, and then on the other."""
     server = new_server(shards=2, args=THRESHOLD)
-    client, other = server.client(), server.client()
-    for _ in range(10):
-        for here, there in (("{foo}", "{bar}"), ("{bar}", "{foo}")):
-            client.send_raw(b"".join(encode(*words) for words in (("GET", there), ("GET", here), ("EVAL", FOREVER, 1, here))))
-            assert client.reply() is None
-            assert await_busy(other, "GET", here) == BUSY
-            is_early = not client.is_silent(0.001)
-            assert other("SCRIPT", "KILL") == Status("OK")
-            assert client.reply() is None
-            assert "Script killed by user" in client.reply()
-            if is_early:
-                return
-    raise AssertionError("no reply arrived before the script finished")
+    client, other, keys = client_on(server, 0), client_on(server, 1), one_key_per_shard(2)
+    for here, there, early in ((*keys, 2), (*keys[::-1], 1)):
+        client.send_raw(b"".join(encode(*words) for words in (("GET", there), ("GET", here), ("EVAL", FOREVER, 1, here))))
+        assert [client.reply() for _ in range(early)] == [None] * early
+        assert await_busy(other, "GET", here) == BUSY and other("SCRIPT", "KILL") == Status("OK")
+        assert [client.reply() for _ in range(2 - early)] == [None] * (2 - early)
+        assert "Script killed by user" in client.reply()
 
 
 # ---- before the threshold: the replies are those of Redis 8.8.0 ----
@@ -454,8 +444,7 @@ def test_a_pipeline_that_must_wait_for_a_script_does_not_begin(new_server, has_r
     waiting = [[("PING",)], [("COPY", free, slow)], [("MGET", free, slow)], [("MULTI",), ("GET", slow), ("EXEC",)]]
     if has_replica:
         replica = new_server(shards=1).client()
-        assert replica("REPLICAOF", "127.0.0.1", server.port) == "OK"
-        wait_for_info(replica, "replication", "master_link_status", "up")
+        replicate_from(replica, server.port)
         waiting = [[("EVAL_RO", "return 1", 1, free)], [("DEL", free)]]
     pipelines = [before + commands + read for commands in waiting for before in (read, read * 40)]
     runner, observer, probe, *clients = [client_on(server, shard) for shard in [1] + [0] * (2 + len(pipelines))]

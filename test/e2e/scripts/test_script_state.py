@@ -7,9 +7,9 @@ from support import stall
 from support.cluster import create_cluster
 from support.counts import counting
 from support.placement import client_on, keys_of
+from support.replication import replicate_from
 from support.resp import Error
 from support.server import Server
-from support.wait import wait_for_info
 
 SHARDS = 4
 KEYS = [keys_of(shard, SHARDS)[0] for shard in range(SHARDS)]
@@ -148,8 +148,7 @@ def test_variables_start_again_only_with_their_library(new_server):
     server.start()
     assert call_on_each_shard(server.client()) == [1, 2, 3, 4]
     replica = new_server(shards=SHARDS).client()
-    replica("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, server.port)
     assert call_on_each_shard(replica, "f_ro") == [1, 2, 3, 4]
 
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from support.pipelines import run
-from support.replication import DEBUG, info, wait_for_replicas
+from support.replication import DEBUG, info, replicate_from, wait_for_replicas
 from support.resp import encode
 from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle
 from support.server import NEWER_PEERS
@@ -43,8 +43,7 @@ def count_found(client, name="idx"):
 @pytest.mark.parametrize("is_scanned", [False, True])
 def test_others_are_served_and_the_index_goes_last(server, new_server, is_scanned):
     client, replica = server.client(), new_server(shards=2, args=ARGS).client()
-    replica("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, server.port)
     run(client, f"CONFIG SET key-load-delay {int(not is_scanned)}")  # stops the scans
     fill(client)
     run(client, "FT.CREATE all SCHEMA t TAG")

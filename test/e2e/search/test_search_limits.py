@@ -96,8 +96,8 @@ def test_a_phrase_cannot_multiply_the_words_of_a_document(patient):
     assert patient("FT.SEARCH", "i", f'"{"x " * 300}"', "NOCONTENT").code == "SEARCH_LIMIT_OVER"
 
 
-@pytest.mark.own_shards("its limits are sized for few shards")
-@pytest.mark.parametrize("term, count", [("xx*", 1000), ("x" * 8000 + "b", 480)], ids=["prefix", "word"])
+@pytest.mark.parametrize("term, count", [pytest.param("xx*", 1000, id="prefix"), pytest.param(
+    "x" * 8000 + "b", 480, id="word", marks=pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows"))])
 def test_comparing_long_words_counts_as_work(patient, term, count):
     """Each term of the query is compared at each occurrence, and a document cannot pause."""
     run(patient, ["FT.CREATE i SCHEMA t TEXT NOSTEM", ("HSET", "a", "t", " ".join("x" * 8000 + end for end in "a" + "b" * 250))])

@@ -10,14 +10,10 @@ import pytest
 
 from support.cluster import create_cluster
 from support.memory import growth_below
-from support.resp import info_dict
+from support.resp import info_number as info
 from support.wait import suspended, wait_until
 
 LABELS = "TS.QUERYINDEX", "all=1"
-
-
-def info(node, field):
-    return int(info_dict(node("INFO", "everything"))[field])
 
 
 @pytest.mark.fails_with_many_shards("each shard has its own connections to other nodes")

@@ -164,7 +164,7 @@ def test_an_expiry_deletes_keys_only_if_the_creator_still_may(new_server, shards
     run(user, ["HSET own t a", ("EVAL", "return redis.call(unpack(ARGV))", 0, *"FT.CREATE own TEMPORARY 1 PREFIX 1 own SCHEMA t TAG".split())])
     run(admin, ["DEBUG PAUSE-CRON 0"])
     assert wait_for_expiry(admin) == sorted(name.encode() for name in changes if name != "allowed")
-    assert "its keys are kept: its creator 'deleted'" in server.log()
+    wait_until(lambda: "its keys are kept: its creator 'deleted'" in server.log())
 
 
 def test_a_promoted_replica_checks_the_creator(new_server):

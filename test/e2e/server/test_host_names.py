@@ -2,7 +2,6 @@
 
 Sources: getaddrinfo(3), RFC 6066, and Redis 8.12.2 for the announced name and for `bind`."""
 
-import contextlib
 import socket
 import ssl
 from pathlib import Path
@@ -12,7 +11,6 @@ from support import slot_migration, tls
 from support.cluster import create_cluster
 from support.preload import build_library
 from support.resp import WAIT_SECONDS_MAX, Client, Error
-from support.sentinel import Deployment
 from support.server import free_port, tool
 from support.wait import wait_for_info, wait_until
 
@@ -32,14 +30,6 @@ def resolve(library, monkeypatch):
         monkeypatch.setenv("LD_PRELOAD", str(library))
         monkeypatch.setenv("NODE_ADDRESSES", addresses)
     return set_addresses
-
-
-@pytest.fixture
-def site():
-    with contextlib.ExitStack() as stack:
-        deployment = Deployment()
-        stack.callback(deployment.stop)
-        yield deployment
 
 
 def require_ipv6():

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from support import many_shards
+from support.replication import replicate_from
 from support.resp import Client, Closed, Error, info_dict
 from support.server import free_port, program_under_test
 from support.wait import let_time_pass, wait_for_info, wait_until
@@ -248,8 +249,7 @@ def test_a_replica_with_all_its_clients_can_write_its_files(new_server, limit, s
     server.command = lambda: ["sh", "-c", f'ulimit {limit}; exec "$0" "$@"', *plain()]
     admin, writer = server.start().client(), primary.client()
     assert admin("CONFIG", "SET", "maxclients", 100) == "OK" or "S" not in limit
-    assert admin("REPLICAOF", "127.0.0.1", primary.port) == "OK"
-    wait_for_info(admin, "replication", "master_link_status", "up")
+    replicate_from(admin, primary.port)
     assert writer.pipeline("SET key 1", "WAIT 1 0") == ["OK", 1]
     wait_for_info(admin, "persistence", "aof_rewrite_in_progress", "0")
     for _ in range(int(admin("CONFIG", "GET", "maxclients")[1]) - 2):

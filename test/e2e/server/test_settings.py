@@ -5,13 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from support.resp import Error, info_dict
+from support.resp import Error, info_number as stat
 from support.wait import wait_until
 
-
-
-def stat(client, name):
-    return int(info_dict(client("INFO", "everything"))[name])
 
 
 def wait_for_line(server, text, seconds=30):

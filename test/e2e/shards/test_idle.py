@@ -2,11 +2,12 @@
 
 import pytest
 
-from support.counts import counting
+from support.counts import at_rest, counting
 from support.placement import client_on, one_key_per_shard
+from support.replication import replicate_from
 from support.resting import wait_for_rest
 from support.server import free_port
-from support.wait import wait_for_info, wait_until
+from support.wait import wait_until
 
 SHARDS = 16
 KEYS = one_key_per_shard(SHARDS)
@@ -17,8 +18,7 @@ def start_pair(new_server, args, replica_args):
     primary = new_server(shards=SHARDS, args=ARGS | args)
     replica = new_server(shards=SHARDS, args=ARGS | replica_args)
     client, reader = primary.client(), replica.client()
-    assert reader("REPLICAOF", "127.0.0.1", primary.port) == "OK"
-    wait_for_info(reader, "replication", "master_link_status", "up")
+    replicate_from(reader, primary.port)
     wait_until(lambda: client("SET", "a", 1) == "OK" and client("WAIT", 1, 0) == 1)
     return primary, replica
 
@@ -47,17 +47,17 @@ def test_idle_shards_sleep_until_something_is_due(new_server):
 
 @pytest.mark.parametrize("streams, acks", [("yes", 0), ("no", 1)])
 def test_a_lone_write_is_replicated_without_the_other_shards(new_server, streams, acks):
-    primary = new_server(shards=64, args=ARGS | {"hz": 10, "min-replicas-to-ack": acks})
-    replica = new_server(shards=SHARDS, args=ARGS | {"repl-shard-streams": streams})
+    primary = new_server(shards=64, args=ARGS | {"hz": 1, "min-replicas-to-ack": acks})
+    replica = new_server(shards=SHARDS, args=ARGS | {"hz": 1, "repl-shard-streams": streams})
     client, reader = primary.client(), replica.client()
     assert reader("REPLICAOF", "127.0.0.1", primary.port) == "OK"
     wait_until(lambda: client("SET", "a", 1) == "OK" and client("WAIT", 1, 0) == 1)
 
-    def is_cheap():
-        """A shard that happens to be awake gets a marker too, so a busy machine may need another attempt."""
-        with counting(client) as on_primary, counting(reader) as on_replica:
-            for key in KEYS:
-                assert client("INCR", key) > 0 and client("WAIT", 1, 0) == 1
-        return on_primary.messages < 40 * len(KEYS) and on_replica.messages < SHARDS / 2 * len(KEYS)
-    wait_until(is_cheap)
+    def messages(counted_client):
+        with counting(counted_client) as counted:
+            assert client("INCR", next(keys)) > 0 and client("WAIT", 1, 0) == 1
+        return counted.messages
+
+    keys = iter(KEYS[::-1])
+    assert at_rest(primary, lambda: messages(client)) < 40 and at_rest(replica, lambda: messages(reader)) < SHARDS / 2
     assert reader("MGET", *KEYS) == client("MGET", *KEYS)

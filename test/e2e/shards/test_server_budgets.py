@@ -11,14 +11,10 @@ from support.failpoints import failpoint_program, hits
 from support.memory import counts_coverage
 from support.pipelines import run_all
 from support.placement import client_on, keys_of
-from support.resp import encode, info_dict
+from support.resp import encode, info_number as number
 from support.wait import wait_until
 
 MB = 1 << 20
-
-
-def number(client, field):
-    return int(info_dict(client("INFO", "everything"))[field])
 
 
 run = functools.partial(run_all, depth=200)

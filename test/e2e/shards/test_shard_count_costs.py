@@ -8,7 +8,7 @@ import statistics
 
 import pytest
 
-from support.counts import counting, read_counters
+from support.counts import at_rest, counting, read_counters
 from support.placement import client_on, keys_of, shard_of
 from support.resp import encode
 from support.server import Server
@@ -65,21 +65,17 @@ def test_pipeline_and_mget(sharded, first):
 @pytest.mark.axes("command")
 @pytest.mark.parametrize("command", ["MGET", "EXISTS"])
 def test_the_first_fan_out_of_a_connection_wakes_no_owner(new_server, command):
-    """Clients that connect for each request would otherwise pay a wake-up per key. INFO wakes shards too."""
-    server = new_server(shards=16, args=ARGS)
-    observer, (keys, owners) = server.client(), remote_keys(server, 8)
+    """Clients that connect for each request would otherwise pay a wake-up per key."""
+    server = new_server(shards=16, args=ARGS | {"hz": 1})
+    observer, (keys, owners) = client_on(server, 0), remote_keys(server, 8)
+    clients = [client_on(server, 0) for _ in range(5)]
 
-    def wakes(arguments):
-        clients = [client_on(server, 0) for _ in range(REPEATS)]
+    def wakes():
         before = read_counters(observer).wakes
-        for client in clients:
-            client(command, *arguments)
-        count = read_counters(observer).wakes - before
-        for client in clients:  # the more clients a shard has, the more attempts client_on needs
-            client.close()
-        return count
+        clients.pop()(command, *keys)
+        return read_counters(observer).wakes - before
 
-    assert min(wakes(keys) - wakes(keys[:1]) for _ in range(3)) < REPEATS * owners / 4
+    assert at_rest(server, wakes) < owners / 4
 
 
 def test_lent_keys(sharded, first):

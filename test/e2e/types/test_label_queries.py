@@ -4,8 +4,8 @@ import pytest
 
 from support.cluster import create_cluster
 from support.pipelines import run_all as run
-from support.resp import Error, info_dict
-from support.wait import wait_until
+from support.resp import Error, encode, info_dict
+from support.wait import wait_for_blocked, wait_until
 
 SHARDS = [1, 4]
 QUERIES = ["TS.QUERYINDEX kind=a", "TS.MGET WITHLABELS FILTER kind=a", "TS.MRANGE - + FILTER kind=a",
@@ -26,24 +26,15 @@ def in_every_context(client, query):
 @pytest.mark.parametrize("shards", SHARDS)
 @pytest.mark.parametrize("options", ["FILTER kind=a GROUPBY kind REDUCE sum", "AGGREGATION sum 100000 FILTER kind=a"])
 def test_a_later_command_of_another_client_overtakes_a_long_query(new_server, shards, options):
-    """The query follows a PUBLISH in one packet, so it has begun when the message arrives. Its own next command marks its end."""
-    server = new_server(shards=shards)
-    client, neighbour, listener = server.client(), server.client(), server.client()
-    load(client, 400, 8000)
-    listener("SUBSCRIBE", "begun")
-    keys = [f"key:{i}" for i in range(12)]
-    for attempt in range(20):  # the server may finish first if this process is not scheduled
-        client("DEL", "ended")
-        client.send_raw(f"PUBLISH begun 1\r\nTS.MRANGE - + {options}\r\nSET ended 1\r\n".encode())
-        listener.reply()
-        rounds = 0
-        while rounds < 10 and neighbour("MGET", "ended", *keys)[0] is None:
-            rounds += 1
-        _, reply, _ = (client.reply(timeout=120) for _ in range(3))  # the query takes many seconds under TSan
-        assert len(reply) == (1 if "GROUPBY" in options else 400)
-        if rounds == 10:
-            break
-    assert rounds == 10
+    """The neighbour's commands wait in the server, so they need nothing of this process. The query would take seconds."""
+    server = new_server(shards=shards, args={"search-max-query-memory": "1gb"})
+    client, neighbour = server.client(), server.client()
+    load(client, 2000, 8000)
+    one_round = encode("BLPOP", "nothing", 0.001) + encode("MGET", "ended", *range(12))
+    neighbour.send_raw(encode("BLPOP", "begun", 0) + one_round * 10)
+    wait_for_blocked(server, 1)
+    client.send_raw(f"RPUSH begun 1\r\nTS.MRANGE - + {options}\r\nSET ended 1\r\n".encode())
+    assert [neighbour.reply() for _ in range(21)] == [[b"begun", b"1"], *[None, [None] * 13] * 10]
 
 
 def test_label_queries_stop_no_shard(new_server):

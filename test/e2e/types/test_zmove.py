@@ -5,7 +5,7 @@ import random
 import pytest
 
 from support.placement import keys_of
-from support.replication import DEBUG, RawReplica, info
+from support.replication import DEBUG, RawReplica, info, replicate_from
 from support.wait import wait_for_info, wait_until
 
 (A, NEAR), (B,), (C,) = keys_of(2, 3, 2), keys_of(0, 3), keys_of(1, 3)
@@ -86,8 +86,7 @@ def test_no_command_overtakes_the_moves_that_a_global_transaction_wakes(new_serv
     """Redis 7.0.15 serves blocked clients directly after the EXEC. A BLMOVEM that lacks elements stays blocked."""
     server = new_server(shards=3, args=DEBUG | {"appendonly": "yes", "repl-diskless-sync-delay": 0})
     client, replica = server.client(), new_server(shards=2, args=DEBUG).client()
-    replica("REPLICAOF", "127.0.0.1", server.port)
-    wait_for_info(replica, "replication", "master_link_status", "up")
+    replicate_from(replica, server.port)
     few, far = keys_of(1, 3, 2)[1], keys_of(0, 3, 2)[1]
     *waiters, _ = block(server, client, move.format(A, NEAR), move.format(NEAR, B), move.format(B, C), f"BLMOVEM {few} {far} LEFT LEFT 0 EXACTLY 2 BULK")
     replies = client.pipeline("MULTI", "SELECT 0", "DBSIZE", add, f"RPUSH {few} 1", "EXEC", f"DEL {A} {NEAR} {B}", f"EXISTS {C} {few}")
