@@ -17,6 +17,7 @@ option(BASALT_FAILPOINTS "DEBUG FAILPOINT makes the disk fail: core/io/failpoint
 option(BASALT_UNITY "Compile each directory as one translation unit: cmake/layers.cmake" ON)
 option(BASALT_LTO "Link-time optimisation" OFF)
 option(BASALT_COVERAGE "Count executed lines" OFF)
+set(BASALT_OPTIMISED_LAYERS "" CACHE STRING "Layers that are compiled with -O1, whatever BASALT_EXTRA_FLAGS says")
 set(BASALT_SANITIZE "" CACHE STRING "Value for -fsanitize=, for example address,undefined or thread")
 
 include(cmake/flags.cmake)

@@ -90,9 +90,9 @@ if(BASALT_TESTS AND CMAKE_BUILD_TYPE STREQUAL Debug AND NOT BASALT_FUZZ AND NOT 
 endif()
 option(BASALT_YIELD "Yield points and injected bugs for the simulators: shards/runtime/yield.h" ${default})
 
-# gold links the test programs in half the time. It warns about the sanitizer runtimes of clang, and lld would apply --wrap
-# inside the objects of Lua too.
-if(CMAKE_BUILD_TYPE STREQUAL Debug AND CMAKE_C_COMPILER_ID STREQUAL GNU)
+# gold links the test programs in half the time. Its warnings about local symbols of clang's ASan are harmless. lld would
+# apply --wrap inside the objects of Lua too.
+if(CMAKE_BUILD_TYPE STREQUAL Debug AND (CMAKE_C_COMPILER_ID STREQUAL GNU OR BASALT_SANITIZE MATCHES address))
     include(CheckLinkerFlag)
     check_linker_flag(C -fuse-ld=gold HAVE_GOLD)
     if(HAVE_GOLD)

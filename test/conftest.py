@@ -56,7 +56,8 @@ SHARDS = (1, 2, 7)
 RESPS = (2, 3)
 STACK_DUMP_SECONDS = 120
 # These files run first, so that no worker is still busy with one of them when the others have finished.
-LONGEST_FILES = ("test_generators.py", "test_history.py", "test_fault_matrix.py", "test_slot_migration.py", "test_shard_streams.py")
+LONGEST_FILES = ("test_generators.py", "test_flash_shapes.py", "test_history.py", "test_fault_matrix.py", "test_slot_migration.py",
+                 "test_shard_streams.py", "test_self_healing.py", "test_sync_election.py", "test_group_restart.py")
 
 
 def pytest_addoption(parser):

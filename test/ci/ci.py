@@ -12,8 +12,8 @@ and BASALT_ROOTS the directory in which the portability stages keep their Debian
 
 In CI, a failed check of UBSan appears as an ASan report of the signal ILL (TRAP on Arm), with its file and line;
 `cmake/test.sh long asan` shows the check and its values. UBSan's checks of pointers run only there, because they
-compile slowly. The sanitizer and fuzz builds start early, at idle priority. No tier uses the preset ubsan, which is
-clang's; asan includes gcc's. Warnings are errors here in the release build too.
+compile slowly. The long tier's ASan and UBSan are gcc's, and those of CI are clang's. No tier uses the preset ubsan.
+The sanitizer and fuzz builds start early, at idle priority. Warnings are errors here in the release build too.
 
 Docker permits the tests' io_uring only with --privileged or another seccomp profile.
 """
@@ -51,7 +51,7 @@ PYTHON = sys.executable
 SUDO = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
 JOBS = str(len(os.sched_getaffinity(0)))
 # End-to-end tests often wait for timers, so extra workers keep the CPUs busy. test/support/server.py has 8 port ranges.
-PYTEST_WORKERS = str(min(int(JOBS) + 4, 8))
+PYTEST_WORKERS = str(min(4 * int(JOBS), 8))
 
 # A command that runs longer is considered hung.
 COMMAND_SECONDS_MAX = 3600
@@ -107,16 +107,16 @@ def build_commands(preset, tier, target=None):
     """Returns the commands that configure a preset and build one target, or by default all that the tier tests."""
     few_seeds = ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={FEW_SEEDS};{seed()}"]
     options = {"release": ["-DBASALT_WERROR=ON"],
-               "asan": ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={ASAN_SEEDS};{seed()}",
-                        f"-DBASALT_ASAN_QUARANTINE_MB={tier.asan_quarantine_mb}",
-                        f"-DBASALT_UNIT_USE_AFTER_RETURN={tier.asan_unit_use_after_return}"],
+               tier.asan_preset: ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={ASAN_SEEDS};{seed()}",
+                                  f"-DBASALT_ASAN_QUARANTINE_MB={tier.asan_quarantine_mb}",
+                                  f"-DBASALT_UNIT_USE_AFTER_RETURN={tier.asan_unit_use_after_return}"],
                "hostile": few_seeds,
                "coverage": few_seeds,
                "tsan": ["-DBASALT_BENCH=OFF"],
                "fuzz": [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', FUZZ_SECONDS)}"]}
-    flags = {"dev": tier.dev_flags, "asan": tier.asan_flags, "tsan": tier.tsan_flags}.get(preset, "")
+    flags = {"dev": tier.dev_flags, tier.asan_preset: tier.asan_flags, "tsan": tier.tsan_flags}.get(preset, "")
     target = target or {"dev": tier.dev_target, "release": tier.release_target, "tsan": "stress-programs",
-                        "asan": " ".join(["basalt-server", *(f"{label}-programs" for label in tier.asan_labels.split("|"))]),
+                        tier.asan_preset: " ".join(["basalt-server", *(f"{label}-programs" for label in tier.asan_labels.split("|"))]),
                         }.get(preset, "all")
     return (["cmake", "--preset", preset, *options.get(preset, ()), f"-DBASALT_EXTRA_FLAGS={flags}"],
             ["ninja", "-C", f"build/{preset}", "-j", JOBS, "-k", "0", *target.split()])
@@ -385,9 +385,9 @@ def stage_release(tier, _tally):
 
 def stage_asan(tier, tally):
     """ASan and UBSan: unit tests, the fuzz corpus, the end-to-end tests marked smoke, and in the long tier the simulators"""
-    build("asan", tier)
-    every((lambda: ctest("build/asan", tier.asan_labels, tally, env={"BASALT_LONG": tier.asan_share}),),
-          (smoke_tests, "asan", tier, tier.asan_matrix, tally))
+    build(tier.asan_preset, tier)
+    every((lambda: ctest(f"build/{tier.asan_preset}", tier.asan_labels, tally, env={"BASALT_LONG": tier.asan_share}),),
+          (smoke_tests, tier.asan_preset, tier, tier.asan_matrix, tally))
 
 
 def stage_tsan(tier, tally):
@@ -498,9 +498,9 @@ def stage_soak_sim(tier, tally):
 def stage_soak_rdb(tier, tally):
     """More damaged RDB files, under ASan"""
     program = "unit_core_rdb_rdb_file_reader_test"
-    build("asan", tier, program)
-    with sanitizer_logs("asan", tier) as logging:  # Criterion exits with 0 after a leak
-        check(tally, f"build/asan/test/{program}", env=logging | {"BASALT_LONG": "10"})
+    build(tier.asan_preset, tier, program)
+    with sanitizer_logs(tier.asan_preset, tier) as logging:  # Criterion exits with 0 after a leak
+        check(tally, f"build/{tier.asan_preset}/test/{program}", env=logging | {"BASALT_LONG": "10"})
 
 
 def stage_soak_history(tier, tally):
@@ -684,9 +684,11 @@ class Tier:
     dev_labels: str = "unit-native|sim|stress"
     dev_share: str = "0.15"  # of the unit tests' repetitions and the simulators' seeds: test/unit/seed.h
     release_target: str = "basalt-server"
+    asan_preset: str = "asan-clang"  # with -O0, clang takes less than half as long as gcc with -Og
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
     # Its four checks of pointers would take a third of the remaining time, and ASan finds the invalid accesses without them.
-    asan_flags: str = "-fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow"
+    # gcc has no check of the types of called functions.
+    asan_flags: str = "-O0 -fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow,function"
     asan_labels: str = "unit|corpus"  # the dev stage runs the simulators
     asan_share: str = "0.1"  # like dev_share
     asan_quarantine_mb: int = 16  # until it is full, each allocation takes new pages from the kernel
@@ -710,7 +712,7 @@ TIERS = {
     "ci": Tier(),
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all", dev_flags="-O1",
-                 dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_flags="",
+                 dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_preset="asan", asan_flags="",
                  asan_labels="unit|sim|corpus", asan_share="1", asan_quarantine_mb=256, asan_marks="not long_tools",
                  asan_unit_use_after_return=True, asan_matrix=0, e2e_matrix=0, e2e_marks="not long_tools", format_arguments=(),
                  model_arguments=("long",), tsan_flags="", has_new_seed=True),
@@ -782,11 +784,12 @@ def main():
     os.environ["LC_ALL"] = "C.UTF-8"  # Criterion translates its summary
     if tier.has_new_seed:
         os.environ.setdefault("BASALT_SEED", str(random.randrange(1, 1 << 32)))
-    BUILDER.start_idle([name for name in list(stages)[1:] if name in IDLE_BUILDS], tier)
+    idle_presets = [tier.asan_preset if name == "asan" else name for name in list(stages)[1:] if name in IDLE_BUILDS]
+    BUILDER.start_idle(idle_presets, tier)
     try:
         summary = [run_stage(name, stage, tier, tally) for name, stage in stages.items()]
     finally:
-        for preset in reversed(IDLE_BUILDS):
+        for preset in reversed(idle_presets):
             BUILDER.stop_idle(preset)
     print(f"\n======== total: {time.monotonic() - started:.0f} s", *summary, sep="\n")
     print(f"{tally.passed} passed, {tally.failed} failed")
