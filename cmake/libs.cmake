@@ -21,7 +21,11 @@ pkg_lib(crypto libcrypto)
 pkg_lib(ssl openssl>=3.0)
 pkg_lib(systemd libsystemd)
 pkg_lib(hwloc hwloc>=2.5)
-pkg_lib(microhttpd libmicrohttpd>=0.9.71)
+
+# The server loads libmicrohttpd only if it needs it: shards/server/metrics/metrics_http.c.
+pkg_check_modules(microhttpd REQUIRED libmicrohttpd>=0.9.71)
+add_library(lib_microhttpd INTERFACE)
+target_include_directories(lib_microhttpd SYSTEM INTERFACE ${microhttpd_INCLUDE_DIRS})
 
 # The status page's chart library, version 3 or 4, is built into the server. Elsewhere, pass -DCHART_JS=.../chart.min.js.
 find_file(CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js REQUIRED NO_CMAKE_FIND_ROOT_PATH)
