@@ -9,10 +9,7 @@
 #include "persist/aof/aof_load.h"
 
 #include "core/base/keyhash.h"
-#include "core/base/time_units.h"
 #include "core/command/command_id.h"
-#include "core/config/sections/testing.h"
-#include "core/io/io_system.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -103,22 +100,13 @@ static bool aof_is_quick(const struct command *command) {
     return (command->flags & CMD_FAST) || command->id == COMMAND_SET;
 }
 
-/* Implements key-load-delay for tests. Returns true if it has slept. */
-static bool aof_delay(const struct aof_loader *l) {
-    int64_t us = config_testing(l->engine->config)->key_load_delay;
-    if (us > 0)
-        io_sleep_ns(us * NS_PER_US);
-    return us > 0;
-}
-
 static enum err aof_run_window(struct aof_loader *l) {
     enum err e = ERR_OK;
     engine_save_stats(l->engine, &l->stats);
     aof_prefetch(l);
     for (unsigned i = 0; i < l->count && e == ERR_OK; i++) {
         e = aof_run(l, &l->window[i]);
-        bool is_slow = aof_delay(l) || !aof_is_quick(l->window[i].command);
-        if (e != ERR_OK || i + 1 == l->count || is_slow)
+        if (e != ERR_OK || i + 1 == l->count || !aof_is_quick(l->window[i].command))
             aof_report(l, &l->window[i]);
     }
     l->count = 0;

@@ -1,9 +1,8 @@
-"""Fixtures and helpers for the tests of elections and restarts in a group with min-replicas-to-ack."""
+"""Helpers for the tests of elections and restarts in a group with min-replicas-to-ack."""
 
 import contextlib
 import re
 import signal
-
 
 from support.resp import Closed, info_dict
 from support.sentinel import fields

@@ -38,6 +38,8 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/sections/testing.h"
+#include "core/io/io_system.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
@@ -329,7 +331,9 @@ static void recovery_on_progress(void *ctx, uint64_t offset) {
     if (!loading_is_due(shard))
         return;
     recovery__report(s, s->scan.end, offset);
-    (void)!recovery__yield(s->recovery, s->index);
+    int64_t delay_us = config_testing(shard->engine.config)->key_load_delay;
+    if (recovery__yield(s->recovery, s->index) == ERR_OK && delay_us > 0)
+        io_sleep_ns(delay_us * NS_PER_US);
     int64_t now_ns = io_fresh_ns(shard->io);
     if (now_ns < s->next_report_ns)
         return;

@@ -18,7 +18,8 @@ SLOW = {"key-load-delay": 10_000}  # a load takes a minute or more, until the te
 
 
 def fill(server):
-    run_all(server.client(), (("SET", f"k{i % 5000}", i) for i in range(COUNT)), 20)
+    """Unlike a SET, each MSET is a step of the load."""
+    run_all(server.client(), (("MSET", f"k{i % 5000}", i) for i in range(COUNT)), 20)
 
 
 def start_without_waiting(server, **changes):
@@ -125,7 +126,7 @@ def test_progress_is_steady(new_server, shard_count, source):
     server = new_server(shards=shard_count, args={"appendonly": "yes" if source == "aof" else "no"})
     count, size, args = (400, 1, {"key-load-delay": 50_000}) if source == "aof" else (4000, 1000, {"key-load-delay": 20_000})  # 20 s
     tag = "{k}" * (source == "aof")
-    run_all(server.client(), (("SET", f"{tag}{i}", os.urandom(size)) for i in range(count)))  # a small RDB file loads without LOADING
+    run_all(server.client(), (("MSET", f"{tag}{i}", os.urandom(size)) for i in range(count)))  # a small RDB file loads without LOADING
     if source == "primary":
         client = new_server(shards=shard_count, args=args | {"replicaof": ["127.0.0.1", server.port]}).client()
     else:

@@ -59,7 +59,7 @@ def test_a_cluster_s_primary_keeps_its_keys(new_server, forget_history):
     write_while_the_replica_is_away(Callable(primary.server), Callable(replica.server), forget_history)
 
 
-def test_a_sentinel_s_primary_keeps_its_keys(site):  # noqa: F811
+def test_a_sentinel_s_primary_keeps_its_keys(site):
     primary, replica = deploy_watched(site, ["enable-debug-command yes"], [])
     write_while_the_replica_is_away(primary, replica, change_the_id)
 
@@ -80,7 +80,7 @@ def test_a_replica_s_own_id_does_not_date_its_data(new_server):
     write_while_the_replica_is_away(Callable(primary.server), Callable(replica.server), lambda _: None)
 
 
-def test_a_replica_that_has_changed_its_id_is_not_emptied(site):  # noqa: F811
+def test_a_replica_that_has_changed_its_id_is_not_emptied(site):
     """A replica also changes its ID after a malformed stream, which leaves its data intact. Redis would empty it."""
     primary, replica = deploy_watched(site, [], ["enable-debug-command yes"])
     change_the_id(replica)
@@ -90,7 +90,7 @@ def test_a_replica_that_has_changed_its_id_is_not_emptied(site):  # noqa: F811
     assert ask(replica, "GET", "a") == b"1"
 
 
-def test_a_member_of_another_group_does_not_stop_a_new_primary(site):  # noqa: F811
+def test_a_member_of_another_group_does_not_stop_a_new_primary(site):
     _, _, moved, sentinel = deploy(site, [], [], [])
     assert sentinel.terminate() == 0
     other = Deployment()
