@@ -21,7 +21,7 @@
  *
  *   WAITING -> CLAIMED    claim: the claimer retries the command
  *   CLAIMED -> DONE       finish: it was served
- *   CLAIMED -> WAITING    release: it was not served, and keeps its queue positions
+ *   CLAIMED -> WAITING    release: it was not served, and stays queued
  *   WAITING -> DONE       the coordinator ends it: timeout, CLIENT UNBLOCK or disconnect
  *
  * Every contender starts with a compare-and-swap from WAITING, which only one wins. An owner with a ready key that

@@ -2,7 +2,7 @@
  *
  *   I1  A wait_queue_key exists while its queue is not empty or it is about to be served.
  *   I2  Entries are in the order in which their commands arrived, and within a millisecond in the order in which they
- *       found the key empty.
+ *       found the key empty. A retry in vain on another key moves an entry to the end.
  *   I3  engine_ops.on_ready is set exactly while a client is blocked here; otherwise a write pays one comparison.
  *
  * No wake-up is lost. An entry is queued in the same step in which the key was found empty (for lent keys, when they

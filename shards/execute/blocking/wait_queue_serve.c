@@ -246,6 +246,19 @@ static bool depends_on_order(const struct shard *shard, const struct wait_queue_
            (key->shared_count != 0 || wake_index_is_target(shard->server, key->hash));
 }
 
+/* In Redis a retried client blocks anew, and so goes to the end of all its queues. That keeps the order of the ready
+ * key's queue, whose clients are all retried. The caller holds the batons of all the client's owners. */
+static void requeue_on_other_keys(const struct blocked_client *w, const struct wait_queue_key *ready) {
+    for (const struct blocked_client_part *part = w->parts; part < w->parts + w->part_count; part++) {
+        for (struct wait_queue_entry *e = part->entries; e < part->entries + part->entry_count; e++) {
+            if (!link_is_linked(&e->link) || e->key == ready)
+                continue;
+            link_remove(&e->link);
+            link_push_back(&e->key->entries, &e->link);
+        }
+    }
+}
+
 /* Returns false if the client needs a serving transaction. */
 static bool retry_client(struct shard *shard, struct wait_queue_entry *entry) {
     const struct blocked_client *w = entry->part->client;
@@ -257,7 +270,11 @@ static bool retry_client(struct shard *shard, struct wait_queue_entry *entry) {
         entry->seen = entry->key->events;
     if (!is_at_waker(shard, w, keys))
         shard->run->waker = (struct push_cause){};
-    return try_to_serve(shard, entry->part, keys == RETRY_KEYS_ALL ? NULL : &entry->name) || has_enough_keys;
+    if (try_to_serve(shard, entry->part, keys == RETRY_KEYS_ALL ? NULL : &entry->name))
+        return true;
+    if (keys == RETRY_KEYS_ALL)
+        requeue_on_other_keys(w, entry->key);
+    return has_enough_keys;
 }
 
 /* Retries, in order, the clients that have not seen the key's last event, until the key is gone. */

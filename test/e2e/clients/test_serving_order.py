@@ -15,7 +15,8 @@ from support.wait import wait_for_blocked, wait_until
 PUSH_BY_NAME = "EVAL \"return redis.call('rpush', ARGV[1], 'x')\" "
 ADD_BY_NAME = "EVAL \"redis.call('xadd', ARGV[1], 1, 'f', 'v') redis.call('xadd', ARGV[2], 1, 'f', 'v')\" "
 GROUPS = "XGROUP CREATE @a g $ MKSTREAM; XGROUP CREATE @b g $ MKSTREAM"
-GROUP_READER = "XREADGROUP GROUP g one BLOCK 0 STREAMS @a @b > >"
+READER_OF = "XREADGROUP GROUP g one BLOCK 0 STREAMS"
+GROUP_READER = READER_OF + " @a @b > >"
 MOVE = "BLMOVE @a @b LEFT RIGHT 0"
 # Each has commands that prepare the keys, those that block, in order, a pipeline that serves them all, and the replies.
 CASES = {
@@ -33,6 +34,8 @@ CASES = {
                                      "OK; NOGROUP"),
     "group, replaced behind another": (GROUPS + "; XGROUP CREATE @a h $", f"{GROUP_READER}; XREADGROUP GROUP h two BLOCK 0 STREAMS @a >",
                                        "XGROUP DESTROY @a h; XGROUP CREATE @a h $; XADD @b 1 f v", "OK; 1-0; b 1-0 f v; NOGROUP"),
+    "group, woken in vain": (GROUPS, f"{READER_OF} @b >; {GROUP_READER}; {READER_OF} @a >", "XADD @b 1 f v; XADD @a 2 f v; XADD @a 3 f v",
+                             "2-0; 3-0; b 1-0 f v; a 3-0 f v; a 2-0 f v"),
     "group that claims": (GROUPS, GROUP_READER.replace("BLOCK", "CLAIM 99999 BLOCK"), "XADD @b 1 f v; XPENDING @b g",
                           "1 1-0 1-0 one 1; b 1-0 f v 0 0"),
     "move": ("PING", MOVE, "RPUSH @a x; LPOP @a; LRANGE @b 0 -1", "None; x; x"),
