@@ -26,7 +26,7 @@ enum {
     MEMORY_HALF_MARGIN_DIVISOR = 2 * MEMORY_MARGIN_DIVISOR,
     MEMORY_OVERRUN_DIVISOR = 8,
     MEMORY_OVERRUN_BYTES_MIN = 4 << 20,
-    MEMORY_OVERRUN_PARTS = 2, /* beside limits of databases, a ceiling is at most one part of the overrun */
+    MEMORY_OVERRUN_PARTS = 2, /* in too small a container, the ceiling is at least one part of the overrun */
     MEMORY_CEILING_DIVISOR = 4,
     MEMORY_CEILING_BYTES_MIN = 32 << 20,
     /* The ceiling is at least this far above the lowest total since the server has been full. */
@@ -41,6 +41,11 @@ enum {
     MEMORY_FEATURE_DIVISOR = 16,
     /* Each of: the tracking table, and the unread replies of a cache with a flash tier. */
     MEMORY_CLIENTS_DIVISOR = 4,
+    MEMORY_FULL_GAP_DIVISOR = 256, /* a full cache may have this much free, which queries cannot count on */
+    /* For a split value on flash (I4 and I5 of tier_promoted.c): the use of others within which it has come straight
+     * back, and the least size at which it is held in RAM, so that there are few holds. */
+    MEMORY_STRAIGHT_BACK_DIVISOR = 8,
+    MEMORY_HOLD_DIVISOR = 64,
 };
 
 /* Beside the limit: what used_memory leaves out. These add up. */
@@ -92,7 +97,15 @@ static_assert(MEMORY_CEILING_BYTES_MIN + MEMORY_DRAIN_BYTES_MIN + MEMORY_COLD_BY
                   MEMORY_SPARE_BYTES,
               "the allowances must fit into the recommended container");
 
-/* The bytes of the overrun and of the ceiling, above a limit that is not 0. */
+/* The bytes of each allowance above a limit that is not 0. */
+static inline uint64_t memory_policy_margin_bytes(uint64_t limit_bytes) {
+    return MAX_OF(limit_bytes / MEMORY_MARGIN_DIVISOR, (uint64_t)MEMORY_MARGIN_BYTES_MIN);
+}
+
+static inline uint64_t memory_policy_drain_bytes(uint64_t limit_bytes) {
+    return MAX_OF(limit_bytes / MEMORY_DRAIN_DIVISOR, (uint64_t)MEMORY_DRAIN_BYTES_MIN);
+}
+
 static inline uint64_t memory_policy_overrun_bytes(uint64_t limit_bytes) {
     return MAX_OF(limit_bytes / MEMORY_OVERRUN_DIVISOR, (uint64_t)MEMORY_OVERRUN_BYTES_MIN);
 }

@@ -107,43 +107,38 @@ static bool may_roll_back(void *ctx) {
 }
 
 static bool may_scan(void *ctx, bool is_loaded) {
-    struct shard *shard = ctx;
-    uint64_t limit = memory_limits_of(shard, 0)->limit_bytes;
-    uint64_t overdraft = limit / (is_loaded ? MEMORY_CEILING_DIVISOR : MEMORY_MARGIN_DIVISOR);
-    return !eviction_has_limit(memory_limits_of(shard, 0)) ||
-           eviction_total_bytes(memory_limits_of(shard, 0)) <= limit + overdraft;
+    struct eviction *limit = memory_limits_of(ctx, 0);
+    uint64_t allowed = is_loaded ? limit->ceiling_bytes : memory_policy_margin_bytes(limit->limit_bytes);
+    return !eviction_has_limit(limit) || eviction_total_bytes(limit) <= limit->limit_bytes + allowed;
 }
 
 /* Returns how much one document may add to the `index_count` indexes that cover it, together. An index that would need
  * more leaves it out, so that one oversized document cannot cost a cache its keys. The limit is the largest of:
  *
- *   - the free memory plus the *overdraft*, a 32nd of maxmemory. The overdraft is needed because after a restart a full
- *     server has only as much free as the document takes, and the estimate may be higher;
+ *   - the free memory plus the margin (memory_policy.h). The margin is needed because after a restart a full server
+ *     has only as much free as the document takes, and the estimate may be higher;
  *   - GROWTH_FACTOR times the document's size, as far as eviction can make room;
  *   - GROWTH_BYTES_MIN per index, for up to GROWTH_INDEXES_MAX indexes.
  *
  * A backlog may have hundreds of documents whose writes were admitted while there was room. Without eviction their
- * overdrafts would add up, so above a *ceiling* of 1.25 times maxmemory only the minimum is allowed. The ceiling is
- * high, because ordinary documents should not reach it.
+ * margins would add up, so above the ceiling only the minimum is allowed.
  *
  * A replica that ignores maxmemory has no ceiling, and always allows the growth in proportion. It still leaves out a
  * document that a primary with the same maxmemory would leave out. Otherwise one small write could exhaust the memory
  * of all replicas. It calculates with a higher limit than it has, so that it accepts a document that its primary has
  * put into all indexes. If a document fits into only some of them, the two servers may choose different ones. */
 static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
-    struct shard *shard = ctx;
-    uint64_t limit = memory_limits_of(shard, 0)->limit_bytes;
+    struct eviction *eviction = memory_limits_of(ctx, 0);
+    uint64_t limit = eviction->limit_bytes;
     if (limit == 0)
         return SIZE_MAX;
-    uint64_t total = eviction_total_bytes(memory_limits_of(shard, 0)),
-             ceiling = limit + limit / MEMORY_CEILING_DIVISOR;
-    if (!eviction_has_limit(memory_limits_of(shard, 0)))
-        limit = ceiling;
-    else if (total > ceiling && !eviction_is_possible(memory_limits_of(shard, 0)))
+    uint64_t total = eviction_total_bytes(eviction);
+    if (!eviction_has_limit(eviction))
+        limit += limit / MEMORY_CEILING_DIVISOR;
+    else if (total > limit + eviction->ceiling_bytes && !eviction_is_possible(eviction))
         return GROWTH_BYTES_MIN;
-    uint64_t room = eviction_room_bytes(memory_limits_of(shard, 0), 0),
-             proportional = document_bytes * GROWTH_FACTOR;
-    uint64_t choices[] = {limit / MEMORY_MARGIN_DIVISOR + (limit > total ? limit - total : 0),
+    uint64_t room = eviction_room_bytes(eviction, 0), proportional = document_bytes * GROWTH_FACTOR;
+    uint64_t choices[] = {memory_policy_margin_bytes(limit) + (limit > total ? limit - total : 0),
                           MIN_OF(proportional, room),
                           GROWTH_BYTES_MIN * MIN_OF(index_count, (size_t)GROWTH_INDEXES_MAX)};
     uint64_t most = 0;

@@ -22,7 +22,6 @@ enum { COUNTED_UNIT_BYTES = 256 * 1024 };
 
 /* Queries and cursors may use 1/MEMORY_FEATURE_DIVISOR of maxmemory even on a full server. Anything more must be free
  * memory: a result is a copy, and as a cursor it could otherwise evict all the keys that it has read. */
-enum { FULL_GAP_DIVISOR = 256 };
 
 /* JavaScript and Lua hold integers of this size exactly. */
 enum { CURSOR_ID_BITS = 53 };
@@ -55,14 +54,14 @@ static uint64_t total_with_queries(const struct shard *shard) {
 
 /* True if maxmemory allows the queries and cursors to use `added_bytes` more. The allocator has counted those bytes
  * already. Eviction keeps a full cache just below its limit, so memory counts as free only if more than
- * 1/FULL_GAP_DIVISOR of the limit is left. */
+ * 1/MEMORY_FULL_GAP_DIVISOR of the limit is left. */
 static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
     const struct server *server = shard->server;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory,
              bytes = used_bytes(server->search) + added_bytes;
     return !eviction_has_limit(shard->eviction) ||
            bytes <= limit / MEMORY_FEATURE_DIVISOR + COUNTED_UNIT_BYTES ||
-           total_with_queries(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
+           total_with_queries(shard) + limit / MEMORY_FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
 
 /* The memory that maxmemory leaves for queries. */

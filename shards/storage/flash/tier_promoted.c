@@ -22,6 +22,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/memory_policy.h"
 #include "core/config/sections/memory.h"
 #include "core/exec/databases.h"
 #include "shards/storage/flash/tier_counters.h"
@@ -32,13 +33,11 @@ enum {
     RECENT_MAXMEMORY_BYTES = 8 << 10, /* for each fingerprint */
     RECENT_COUNT_MIN = 256,
     RECENT_COUNT_MAX = 1 << 20,
-    STRAIGHT_BACK_DIVISOR = 8,   /* I4: of maxmemory, besides the size of the value */
     HOLD_RETURNS = 3,            /* I5 */
     HOLD_RETURN_MS = 1000,       /* "at once", besides the time that the value takes to return */
     HOLD_BYTES_PER_MS = 4 << 10, /* the first hold; a value moves about 25 times as fast */
     HOLD_DOUBLINGS_MAX = 4,
-    HOLD_SIZE_DIVISOR = 64, /* a smaller fraction of maxmemory is never held, so there are few holds */
-    SWEEP_BUCKETS = 2,      /* I3 */
+    SWEEP_BUCKETS = 2, /* I3 */
     SWEEP_BUCKETS_PER_TICK = 2048,
     SWEEP_BUCKETS_FOR_STAYING = 64, /* per tick, so that a deleted value soon leaves promoted.staying_bytes */
 };
@@ -143,7 +142,7 @@ static bool promoted_note_split_use(const struct tier *tier, uint64_t location, 
     uint64_t others_bytes = now - split->seen_used_bytes;
     split->seen_used_bytes = now + value_bytes;
     return others_bytes <=
-           value_bytes + config_memory(tier->shard->engine.config)->maxmemory / STRAIGHT_BACK_DIVISOR;
+           value_bytes + config_memory(tier->shard->engine.config)->maxmemory / MEMORY_STRAIGHT_BACK_DIVISOR;
 }
 
 /* Counts the return of a split value for a write (I5). */
@@ -152,7 +151,7 @@ static void promoted_note_return(struct tier *tier, struct promoted_value *value
     int64_t now_ms = io_fresh_ns(tier->shard->io) / NS_PER_MS,
             hold_ms = (int64_t)(value_bytes / HOLD_BYTES_PER_MS);
     if (split->left_ms == 0 || now_ms - split->left_ms > HOLD_RETURN_MS + hold_ms ||
-        value_bytes < config_memory(tier->shard->engine.config)->maxmemory / HOLD_SIZE_DIVISOR)
+        value_bytes < config_memory(tier->shard->engine.config)->maxmemory / MEMORY_HOLD_DIVISOR)
         return;
     value->returns = split->returns + 1;
     if (value->returns < HOLD_RETURNS || tier->cold.keyspace.on_movable != NULL)

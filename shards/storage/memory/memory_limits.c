@@ -66,10 +66,6 @@ static bool limits_is_reserving(const struct shard *shard) {
            !evict_policy_is_allkeys(shard->engine.evict.policy);
 }
 
-static uint64_t limits_overrun_bytes(const struct shard *shard) {
-    return memory_policy_overrun_bytes(config_memory(shard->engine.config)->maxmemory);
-}
-
 static _Atomic uint64_t *limits_lowest_bytes(const struct eviction *eviction) {
     return &eviction->shard->server->limits->lowest_bytes[eviction->db - EVICTION_SERVER];
 }
@@ -256,12 +252,9 @@ void memory_limits_configure(struct shard *shard) {
     if (shard->limits->db_end != 0 || config_memory(config)->db_maxmemory.count != 0)
         limits_configure_dbs(shard);
     limits_set(shard->eviction, maxmemory);
-    /* What one database takes up to its ceiling must not cause an overrun for all. */
-    bool can_overrun = memory_limits_has_dbs(shard) && maxmemory != 0;
     MEMORY_LIMITS_FOR_EACH (eviction, shard)
-        eviction->ceiling_bytes = MIN_OF(memory_policy_ceiling_bytes(eviction->limit_bytes),
-                                         can_overrun ? limits_overrun_bytes(shard) / MEMORY_OVERRUN_PARTS
-                                                     : shard->limits->spare_bytes);
+        eviction->ceiling_bytes =
+            MIN_OF(memory_policy_ceiling_bytes(eviction->limit_bytes), shard->limits->spare_bytes);
     if (!shard->limits->is_configured) /* at the start, all shards have the same configuration and no data */
         memory_limits_reserve(shard);
     shard->limits->is_configured = true;
@@ -392,11 +385,24 @@ bool memory_limits_has_full_db(struct shard *shard) {
     return false;
 }
 
-/* The backlog does not count, because it has a bound of its own, and refusing writes would never shrink it. */
+/* Returns by how much a database exceeds its limit. */
+static uint64_t limits_excess_bytes(const struct eviction *eviction) {
+    uint64_t total = eviction_peek_total_bytes(eviction);
+    return eviction_is_of_server(eviction) ? 0 : total - MIN_OF(total, eviction->limit_bytes);
+}
+
+/* The backlog does not count, because it has a bound of its own, and refusing writes would never shrink it. Nor must
+ * what one database takes up to its ceiling cause an overrun for all. */
 static bool limits_is_far_over(const struct shard *shard, uint64_t used_bytes) {
-    uint64_t allowed = limits_overrun_bytes(shard) +
-                       atomic_load_explicit(&shard->server->limits->backlog_bytes, memory_order_relaxed);
-    return used_bytes > allowed && used_bytes - allowed > shard->eviction->limit_bytes;
+    uint64_t limit = shard->eviction->limit_bytes, allowed = memory_policy_overrun_bytes(limit);
+    used_bytes -=
+        MIN_OF(used_bytes, atomic_load_explicit(&shard->server->limits->backlog_bytes, memory_order_relaxed));
+    uint64_t over = used_bytes - MIN_OF(used_bytes, limit);
+    if (over <= allowed)
+        return false;
+    MEMORY_LIMITS_FOR_EACH (eviction, shard)
+        allowed += limits_excess_bytes(eviction);
+    return over > MIN_OF(allowed, shard->eviction->ceiling_bytes + memory_policy_drain_bytes(limit));
 }
 
 static bool limits_is_overrun(const struct shard *shard) {
@@ -450,16 +456,26 @@ static uint64_t limits_full_ceiling_bytes(const struct eviction *eviction) {
     uint64_t lowest = atomic_load_explicit(limits_lowest_bytes(eviction), memory_order_relaxed);
     if (LIKELY(lowest <= eviction->limit_bytes))
         return eviction->ceiling_bytes;
-    uint64_t room = MAX_OF(eviction->limit_bytes / MEMORY_DRAIN_DIVISOR, (uint64_t)MEMORY_DRAIN_BYTES_MIN);
+    uint64_t room = memory_policy_drain_bytes(eviction->limit_bytes);
     return MAX_OF(eviction->ceiling_bytes,
                   lowest - eviction->limit_bytes + MIN_OF(room, eviction->ceiling_bytes / 2));
 }
 
-uint64_t memory_limits_raise_to_ceiling(const struct eviction *eviction) {
+static uint64_t limits_own_raise_bytes(const struct eviction *eviction) {
     if (!eviction_is_possible(eviction))
         return limits_full_ceiling_bytes(eviction);
     return eviction->ceiling_bytes -
            MIN_OF(eviction->limit_bytes / MEMORY_CEILING_DIVISOR, eviction->ceiling_bytes);
+}
+
+/* The ceilings of databases do not add up, because together they stay below that of the server. */
+uint64_t memory_limits_raise_to_ceiling(const struct eviction *eviction) {
+    struct eviction *server = eviction->shard->eviction;
+    uint64_t bytes = limits_own_raise_bytes(eviction);
+    if (eviction == server)
+        return bytes;
+    uint64_t room = eviction_room_bytes(server, limits_own_raise_bytes(server));
+    return MIN_OF(bytes, MIN_OF(bytes, room) + limits_excess_bytes(eviction));
 }
 
 /* A database counts a value only once it is stored, so its total has no `allocated_bytes` to excuse. */

@@ -8,8 +8,8 @@
  *
  *   - The other databases may use what a limited one leaves free only if they can give it back, which takes an allkeys
  *     policy. Under any other maxmemory-policy, that memory is *reserved*: it counts towards maxmemory.
- *   - maxmemory refuses the writes to a limited database only in an *overrun*: apart from the replication backlog, the
- *     server uses an eighth more than maxmemory, and at least 4 MiB more, and has nothing to evict.
+ *   - maxmemory refuses the writes to a limited database only in an *overrun*: apart from the replication backlog and
+ *     what databases have above their limits, the server is beyond that of memory_policy.h, and has nothing to evict.
  *
  * The caller holds the shard's baton. */
 #pragma once

@@ -156,11 +156,16 @@ def test_exec_is_judged_by_the_databases_of_its_commands(new_server):
 
 
 def test_scripts_of_another_database_stop_at_the_ceiling_of_this_one(new_server):
-    _, other, _, queue = start(new_server, maxmemory=8 * LIMIT)
+    """That is 32 MiB above the limit, as for a server of that size, and takes nothing from other limited databases."""
+    _, other, cache, queue = start(new_server, maxmemory=6 * LIMIT, policy="noeviction")
     fill_queue(queue)
     script = f"#!lua flags=allow-oom\nredis.call('SET', 'a', 1) redis.call('SELECT', {QUEUE}) redis.call('SET', ARGV[1], ARGV[2])"
-    replies = [other("EVAL", script, 0, i, bytes(100_000)) for i in range(100)]
-    assert "OOM" in replies[-1] and used(other, QUEUE) < 1.6 * LIMIT
+    replies = [other("EVAL", script, 0, i, bytes(500_000)) for i in range(100)]
+    assert "OOM" in replies[-1] and 31 * MIB < used(other, QUEUE) - LIMIT < 33 * MIB
+    assert write(cache, 1) == 0
+    grow = "for i = 1, 25 do redis.call('SETRANGE', i, 1e6, 'x') end"
+    assert "Nothing was changed" in cache("EVAL", grow, 0), "both together would pass the ceiling of the server"
+    assert other.pipeline("SELECT 2", "FLUSHDB SYNC") == ["OK", "OK"] and cache("EVAL", grow, 0) is None
 
 
 def test_a_write_that_is_larger_than_the_limit_is_refused(new_server):

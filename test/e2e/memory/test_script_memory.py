@@ -140,31 +140,30 @@ def test_an_admitted_transaction_or_script_runs_to_its_end(new_server, shards):
 
 JOB = "redis.call('ZADD', KEYS[2], 0, redis.call('LPOP', KEYS[1])) redis.call('HSET', KEYS[3], 'f', 2) "
 CHANGES = ["LPOP {a}jobs", "MOVE set 2", "HSET {a}doc f 2", "PUBLISH c lost"]
-COPIES_OF_STRING = [("COPY", "{a}string", f"{{a}}{i}") for i in range(9)]
-# Each changes some keys, and then adds more than 6 MB.
+COPIES_OF_STRING = [("COPY", "{a}string", f"{{a}}{i}") for i in range(15)]
+# Each changes some keys, and then adds more than 40 MB.
 TOO_LARGE = {
     "EXEC on one shard": multi("LPOP {a}jobs", *COPIES_OF_STRING, "DEL {a}string"),
-    "EXEC with lent keys": multi(*CHANGES, *[("SETRANGE", i, MB, "x") for i in range(9)], "SELECT 1"),
+    "EXEC with lent keys": multi(*CHANGES, *[("SETRANGE", i, 5 * MB, "x") for i in range(9)], "SELECT 1"),
     "EXEC on all shards": multi("DBSIZE", "DEL set", *CHANGES, "SELECT 1", "SETBIT b 900000000 1", "FLUSHALL"),
-    "a script in EXEC": multi(*CHANGES, ("EVAL", "for i = 1, 1e9 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, "l", bytes(3000))),
+    "a script in EXEC": multi(*CHANGES, ("EVAL", "for i = 1, 1e9 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, "l", bytes(30000))),
     "declared keys": [("EVAL", JOB + "while true do redis.pcall('APPEND', KEYS[4], ARGV[1]) end", 4, "{a}jobs", "{a}z", "{a}doc", "{a}s", bytes(30000))],
-    "computed keys": [("EVAL", JOB + "redis.call('PUBLISH', 'c', 1) for i = 1, 1e9 do redis.call('SET', i, ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(300))],
-    "a script without loops": [("EVAL", "local s = redis.call('GET', KEYS[4]) " + JOB + "redis.call('APPEND', KEYS[4], s) " * 9, 4, "{a}jobs", "z", "{a}doc", "{a}string")],
-    "many short scripts": multi(*CHANGES, *[("EVAL", "redis.call('SET', KEYS[2], redis.call('GET', KEYS[1]))", 2, "{a}string", i) for i in range(9)]),
+    "computed keys": [("EVAL", JOB + "redis.call('PUBLISH', 'c', 1) for i = 1, 1e9 do redis.call('SET', i, ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(9000))],
+    "a script without loops": [("EVAL", "local s = redis.call('GET', KEYS[4]) " + JOB + "redis.call('APPEND', KEYS[4], s) " * 14, 4, "{a}jobs", "z", "{a}doc", "{a}string")],
+    "many short scripts": multi(*CHANGES, *[("EVAL", "redis.call('SET', KEYS[2], redis.call('GET', KEYS[1]))", 2, "{a}string", i) for i in range(15)]),
     "a query": [("EVAL", JOB + "redis.call('FT.SEARCH', 'i', '*') redis.call('INFO') while true do redis.call('APPEND', 's', ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(30000))],
-    "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e7))", 3, "{a}jobs", "z", "{a}doc")],
+    "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e4):rep(5e3))", 3, "{a}jobs", "z", "{a}doc")],
 }
 
 
 @pytest.mark.parametrize("shards", [1, 4])
 @pytest.mark.parametrize("limit", ["maxmemory", "db-maxmemory"])
 def test_a_transaction_or_script_that_would_pass_the_ceiling_changes_nothing(new_server, shards, limit):
-    """Beside a database with a limit, the ceiling is lowest."""
-    limits = {"maxmemory": "8mb", "db-maxmemory": "9 1mb noeviction"} if limit == "maxmemory" else {"maxmemory": "32mb", "db-maxmemory": "0 5mb noeviction"}
+    limits = {"maxmemory": "8mb"} if limit == "maxmemory" else {"maxmemory": "32mb", "db-maxmemory": "0 5mb noeviction"}
     server = new_server(shards=shards, args=DEBUG | {"appendonly": "yes", "repl-diskless-sync-delay": 0, "repl-backlog-size": "16kb", "busy-reply-threshold": 1})
     client, listener, watcher, replica = server.client(), server.client(), server.client(), start_replica(new_server, server, None)
     wait_for_info(replica, "replication", "master_link_status", "up")
-    client.pipeline(*SET[:10], "FT.CREATE i PREFIX 1 {a}doc SCHEMA f NUMERIC", "RPUSH {a}jobs 1 2", "HSET {a}doc f 1", ("SETRANGE", "{a}string", MB, "x"),
+    client.pipeline(*SET[:10], "FT.CREATE i PREFIX 1 {a}doc SCHEMA f NUMERIC", "RPUSH {a}jobs 1 2", "HSET {a}doc f 1", ("SETRANGE", "{a}string", 3 * MB, "x"),
                     ("CONFIG", "SET", "notify-keyspace-events", "AEn", *[word for pair in limits.items() for word in pair]))
     digest, changes = client.do("DEBUG DIGEST"), info(client, "rdb_changes_since_last_save")
     listener("PSUBSCRIBE", "*")
@@ -199,8 +198,8 @@ def test_a_request_that_cannot_be_undone_runs_to_its_end_unless_it_could_run_awa
 
 
 def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
-    client = new_server(shards=2, args=DEBUG | {"db-maxmemory": "9 1mb noeviction"}).client()
-    client.do("DEBUG POPULATE 10000 k 500")
+    client = new_server(shards=2, args=DEBUG).client()
+    client.do("DEBUG POPULATE 10000 k 3900")
     leave_free(client, MB // 4)
     expire = "for i = 0, 9999 do redis.call('EXPIRE', 'k:' .. i, 100) end "
     assert "Nothing was changed" in client("EVAL", expire + "while true do redis.call('RPUSH', 'l', ARGV[1]) end", 0, bytes(9999))
@@ -209,15 +208,15 @@ def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
 
 @pytest.mark.parametrize("shards", [1, 4])
 def test_scripts_cannot_fill_a_full_server_one_after_another(new_server, shards):
-    client = new_server(shards=shards, args={"maxmemory": "8mb", "db-maxmemory": "9 1mb noeviction"}).client()
+    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
     client("RPUSH", "jobs", *[bytes(100)] * 400)
     take = "redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]) .. ARGV[1])"
     client("SETRANGE", "pad", 5 * MB, "x")
-    replies = [client("EVAL", take, 2, "jobs", i, bytes(30000)) for i in range(200)]
-    assert replies[-1].code == "OOM" and 8 * MB < used(client) < 11 * MB
+    replies = [client("EVAL", take, 2, "jobs", i, bytes(250000)) for i in range(200)]
+    assert replies[-1].code == "OOM" and 38 * MB < used(client) < 41 * MB
     assert client("LLEN", "jobs") == 400 - replies.count(None)
     client("WATCH", bytes(MB))  # this takes the server well beyond the ceiling
-    wait_until(lambda: used(client) > 10.5 * MB)
+    wait_until(lambda: used(client) > 40.5 * MB)
     shrink = "redis.call('LPOP', KEYS[1], ARGV[1]) return redis.call('SET', KEYS[2], 1)"
     assert client("EVAL", shrink, 2, "jobs", "count", 0).code == "OOM" and client("EVAL", shrink, 2, "jobs", "count", 100) == "OK"
     add = "redis.call('DEL', 'none') redis.call('SET', 'new', 1) "
@@ -229,9 +228,9 @@ def test_scripts_cannot_fill_a_full_server_one_after_another(new_server, shards)
 def test_scripts_can_drain_a_server_whose_limit_has_been_lowered(new_server, shards):
     """Redis 8.12 runs them all."""
     client = new_server(shards=shards).client()
-    client.pipeline(("RPUSH", "jobs", *range(100)), ("SETRANGE", "pad", 5 * MB, "x"), ("CONFIG", "SET", "maxmemory", "1mb", "db-maxmemory", "9 1mb noeviction"))
+    client.pipeline(("RPUSH", "jobs", *range(100)), ("SETRANGE", "pad", 35 * MB, "x"), "CONFIG SET maxmemory 1mb")
     take = "return redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]) .. ARGV[1])"
-    replies = [client("EVAL", take, 2, "jobs", i, bytes(30000)) for i in range(100)]
+    replies = [client("EVAL", take, 2, "jobs", i, bytes(100000)) for i in range(100)]
     assert replies[:9] == ["OK"] * 9 and replies[-1].code == "OOM"
 
 
@@ -240,11 +239,11 @@ def test_scripts_can_drain_a_server_whose_limit_has_been_lowered(new_server, sha
 @pytest.mark.parametrize("rebuild", [multi(*["DEL copy", "COPY set copy"] * 9), script("for i = 1, 9 do redis.call('SUNIONSTORE', 'copy', 'set') end")],
                          ids=["multi", "script"])
 def test_what_a_transaction_has_made_and_deleted_does_not_count(new_server, shards, rebuild):
-    client = new_server(shards=shards, args={"db-maxmemory": "9 1mb noeviction"}).client()
-    client.pipeline(*SET)
+    client = new_server(shards=shards).client()
+    client.pipeline(*[(*command[:2], *[member * 30 for member in command[2:]]) for command in SET[:30]])
     leave_free(client, 5 * MB)
     assert "OOM" not in str(client.pipeline(*rebuild))
-    assert client("SCARD", "copy") == 40000
+    assert client("SCARD", "copy") == 15000
 
 
 @pytest.mark.parametrize("shards", [1, 4])
