@@ -140,7 +140,8 @@ if(BASALT_LTO)
     set(CMAKE_INTERPROCEDURAL_OPTIMIZATION ON)
     if(CMAKE_C_COMPILER_ID STREQUAL GNU)
         # Plain -flto links with one thread and says so in a warning.
-        set(CMAKE_C_COMPILE_OPTIONS_IPO -flto=auto -fno-fat-lto-objects)
+        # Compressing the objects would take a seventh of the time to make them.
+        set(CMAKE_C_COMPILE_OPTIONS_IPO -flto=auto -fno-fat-lto-objects -flto-compression-level=0)
         set(CMAKE_C_LINK_OPTIONS_IPO -flto=auto)
     endif()
 endif()

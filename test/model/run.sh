@@ -7,7 +7,6 @@ set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-jobs=${MODEL_JOBS:-2}
 
 # explore NAME EXPECT FLAGS...: writes pass or fail to $work/NAME.verdict.  EXPECT is "holds", "found", or "bitstate":
 # it holds in a search that stores three bits per state, and so may miss some states.
@@ -22,7 +21,7 @@ explore() {
     level=-O0 # optimising takes longer than a short search
     [ "$expect" = found ] || [ "$tier" != long ] || level=-O1
     storage=-DCOLLAPSE table=-w24
-    [ "$tier" = long ] || storage=-UCOLLAPSE table=-w22 # the states of a short search fit without compression
+    [ "$tier" = long ] || storage=-DNOCOMP table=-w22 # the states of a short search fit without compression
     [ "$expect" != bitstate ] || storage=-DBITSTATE table=-w29
     detail=
     if (cd "$dir" && spin -a "$@" "$model" && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY "$storage" -o pan pan.c) >"$dir/build" 2>&1; then
@@ -44,6 +43,8 @@ explore() {
 
 running=0
 tier=${1:-}
+jobs=${MODEL_JOBS:-6} # a batch waits for its slowest search
+[ "$tier" != long ] || jobs=${MODEL_JOBS:-2} # these take gigabytes
 bug_model=
 start() {
     if [ "$2" = found ]; then
