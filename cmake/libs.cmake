@@ -19,7 +19,6 @@ pkg_lib(yajl yajl>=2.1)
 pkg_lib(utf8proc libutf8proc)
 pkg_lib(crypto libcrypto)
 pkg_lib(ssl openssl>=3.0)
-pkg_lib(systemd libsystemd)
 pkg_lib(hwloc hwloc>=2.5)
 
 # The server loads libmicrohttpd only if it needs it: shards/server/metrics/metrics_http.c.
