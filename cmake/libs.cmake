@@ -19,12 +19,9 @@ pkg_lib(yajl yajl>=2.1)
 pkg_lib(utf8proc libutf8proc)
 pkg_lib(crypto libcrypto)
 pkg_lib(ssl openssl>=3.0)
+pkg_lib(systemd libsystemd)
 pkg_lib(hwloc hwloc>=2.5)
-
-# The server loads libmicrohttpd only if it needs it: shards/server/metrics/metrics_http.c.
-pkg_check_modules(microhttpd REQUIRED libmicrohttpd>=0.9.71)
-add_library(lib_microhttpd INTERFACE)
-target_include_directories(lib_microhttpd SYSTEM INTERFACE ${microhttpd_INCLUDE_DIRS})
+pkg_lib(microhttpd libmicrohttpd>=0.9.71)
 
 # The status page's chart library, version 3 or 4, is built into the server. Elsewhere, pass -DCHART_JS=.../chart.min.js.
 find_file(CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js REQUIRED NO_CMAKE_FIND_ROOT_PATH)

@@ -16,7 +16,7 @@ cd "$(dirname "$0")/.."
 # gcc needs make for parallel link-time optimisation.
 tools="binutils make ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev liblz4-dev libzstd-dev
-           libssl-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev libstemmer-dev libutf8proc-dev"
+           libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev libstemmer-dev libutf8proc-dev"
 build="$tools $libraries"
 packaging="dpkg-dev file patchelf"
 test="git clang-22 clang-format-22 clang-tidy-22 libclang-rt-22-dev llvm-22 libcriterion-dev libfuse3-dev spin

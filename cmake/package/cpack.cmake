@@ -22,7 +22,7 @@ Basalt divides its keys among one thread per core and keeps multi-key commands,
 transactions and scripts atomic. It works with Redis clients, and replicates
 and clusters with Redis and Valkey. The package includes the sentinel.")
 set(CPACK_DEBIAN_SERVER_PACKAGE_SHLIBDEPS ON)
-set(CPACK_DEBIAN_SERVER_PACKAGE_DEPENDS "adduser, libmicrohttpd12t64 | libmicrohttpd12") # the server loads it at run time
+set(CPACK_DEBIAN_SERVER_PACKAGE_DEPENDS adduser)
 set(CPACK_DEBIAN_SERVER_PACKAGE_RECOMMENDS redis-tools)
 set(CPACK_DEBIAN_SERVER_PACKAGE_SUGGESTS "basalt-redis-compat, logrotate")
 set(CPACK_DEBIAN_SERVER_PACKAGE_CONTROL_EXTRA ${from}/postinst ${from}/prerm ${from}/postrm ${from}/conffiles)

@@ -16,9 +16,7 @@ for component in program names; do
     cmake --install "$build" --strip --prefix "$tree" --component $component >/dev/null
 done
 
-loaded=$(pkg-config --variable=libdir libmicrohttpd)/libmicrohttpd.so.12 # only with metrics-port
-libraries=$(ldd "$tree/bin/basalt-server" "$loaded" | awk '$2 == "=>" && $1 !~ /^(libc|libm|libgcc_s)\.so/ { print $3 }' | sort -u)
-libraries="$libraries $loaded"
+libraries=$(ldd "$tree/bin/basalt-server" | awk '$2 == "=>" && $1 !~ /^(libc|libm|libgcc_s)\.so/ { print $3 }')
 mkdir "$tree/lib/basalt"
 install -m 644 $libraries "$tree/lib/basalt"
 # RPATH, unlike RUNPATH, also applies to the libraries' own dependencies, so they stay unmodified.

@@ -23,13 +23,11 @@
 #include <fcntl.h>
 #include <link.h>
 #include <signal.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
-#include <sys/un.h>
+#include <systemd/sd-daemon.h>
 #include <unistd.h>
 
 extern char **environ;
@@ -182,24 +180,8 @@ enum supervised_mode process_supervisor(const struct config *config) {
     return SUPERVISED_NONE;
 }
 
-/* The protocol of sd_notify(3) is one datagram. libsystemd would add five libraries to every start. */
 void process_notify(const char *text) {
-    const char *name = getenv("NOTIFY_SOCKET");
-    struct sockaddr_un to = {.sun_family = AF_UNIX};
-    size_t len = name ? strlen(name) : 0;
-    if (len == 0 || len >= sizeof to.sun_path)
-        return;
-    memcpy(to.sun_path, name, len);
-    if (name[0] == '@') /* an abstract socket */
-        to.sun_path[0] = '\0';
-    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return;
-    socklen_t to_bytes = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
-    while (sendto(fd, text, strlen(text), MSG_NOSIGNAL, (struct sockaddr *)&to, to_bytes) < 0 &&
-           errno == EINTR)
-        continue;
-    close(fd);
+    sd_notify(0, text);
 }
 
 void process_stop_for_upstart(void) {

@@ -68,6 +68,7 @@ RESTRICTIONS = [
     header(r"openssl/.*", "openssl/ssl.h", r"core/base/digest/sha\d+\.", r"core/io/io_tls\.c", r"net/tls_context\.c"),
     header(r"microhttpd\.h", "microhttpd.h", r"shards/server/metrics/metrics_http\.c"),
     header(r"hwloc.*\.h", "hwloc.h", r"core/os/topology\.c"),
+    header(r"systemd/.*", "systemd/sd-daemon.h", r"core/os/process\.c"),
     header(r"(.*/)?lzf\.h", "liblzf/lzf.h", r"core/ds/compress\.c"),
     header(r"lz4\.h", "lz4.h", r"core/ds/compress_lz4\.c"),
     header(r"lz4frame\.h", "lz4frame.h", r"core/rdb/rdb_decompress\.c"),

@@ -21,8 +21,8 @@
  *       requested, so no answer is older than its request.
  *
  * A report with figures costs the shards as much as INFO all, and for the history even an idle server pays that once a
- * second. The history ends with the process. libmicrohttpd needs GnuTLS and eight more libraries, which take a quarter
- * of a start's time, so it is loaded only for metrics-port. cmake/package names it, because the linker does not. */
+ * second. The history ends with the process. libmicrohttpd links GnuTLS, so the process loads that library even without
+ * metrics-port. */
 #include "shards/server/metrics/metrics_http.h"
 
 #include "core/base/mem.h"
@@ -37,7 +37,6 @@
 #include "shards/server/metrics/status_history.h"
 #include "shards/storage/health/health.h"
 
-#include <dlfcn.h>
 #include <microhttpd.h>
 #include <netdb.h>
 #include <poll.h>
@@ -50,20 +49,6 @@ enum {
     CONNECTION_MS = 10000,
     REPORT_INTERVAL_MS = 50,
     REPORT_TIMEOUT_MS = 3000,
-};
-
-/* The functions of libmicrohttpd that this file calls. */
-/* clang-format off */
-#define LIBRARY_FUNCTIONS(X)                                                                                 \
-    X(start_daemon) X(stop_daemon) X(get_daemon_info) X(run) X(get_timeout)                                  \
-    X(get_connection_info) X(lookup_connection_value) X(suspend_connection) X(resume_connection)             \
-    X(create_response_from_buffer) X(add_response_header) X(queue_response) X(destroy_response)
-/* clang-format on */
-
-struct library {
-#define FIELD(name) typeof(MHD_##name) *name;
-    LIBRARY_FUNCTIONS(FIELD)
-#undef FIELD
 };
 
 /* One HTTP connection. */
@@ -79,7 +64,6 @@ struct peer {
 /* All but is_stopping and wake_fd belong to `thread` while it runs. Times are monotonic. */
 struct metrics_http {
     const struct server *server;
-    struct library mhd;
     struct MHD_Daemon *daemon;
     struct metrics_source *source;
     struct status_history *history;
@@ -112,8 +96,8 @@ static const char plain_text[] = "text/plain; charset=utf-8";
 
 /* ---- requests ---- */
 
-static enum MHD_Result respond(const struct metrics_http *http, struct MHD_Connection *connection,
-                               unsigned status, const char *type, struct bytes body) {
+static enum MHD_Result respond(struct MHD_Connection *connection, unsigned status, const char *type,
+                               struct bytes body) {
     const char *const headers[][2] = {
         {"Content-Type", type},
         {"Connection", "close"},
@@ -123,13 +107,13 @@ static enum MHD_Result respond(const struct metrics_http *http, struct MHD_Conne
         {"Content-Security-Policy", "default-src 'self'; img-src data:"},
     };
     struct MHD_Response *response =
-        http->mhd.create_response_from_buffer(body.len, (void *)body.ptr, MHD_RESPMEM_MUST_COPY);
+        MHD_create_response_from_buffer(body.len, (void *)body.ptr, MHD_RESPMEM_MUST_COPY);
     if (!response)
         return MHD_NO;
     for (size_t i = 0; i < COUNT_OF(headers); i++)
-        (void)http->mhd.add_response_header(response, headers[i][0], headers[i][1]);
-    enum MHD_Result result = http->mhd.queue_response(connection, status, response);
-    http->mhd.destroy_response(response);
+        (void)MHD_add_response_header(response, headers[i][0], headers[i][1]);
+    enum MHD_Result result = MHD_queue_response(connection, status, response);
+    MHD_destroy_response(response);
     return result;
 }
 
@@ -147,14 +131,13 @@ static void respond_with_report(struct metrics_http *http, struct peer *peer,
     struct buf text = {0};
     buf_printf(&text, "%s\n", problem ? problem : "ready");
     if (peer->wants_metrics && !problem)
-        (void)respond(http, peer->connection, MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8",
-                      metrics);
+        (void)respond(peer->connection, MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8", metrics);
     else
-        (void)respond(http, peer->connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK,
-                      plain_text, buf_bytes(&text));
+        (void)respond(peer->connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK, plain_text,
+                      buf_bytes(&text));
     buf_deinit(&text);
     link_remove(&peer->waiting);
-    http->mhd.resume_connection(peer->connection);
+    MHD_resume_connection(peer->connection);
     (void)eventfd_write(http->wake_fd, 1); /* the connection continues in the next MHD_run */
 }
 
@@ -172,29 +155,29 @@ static void respond_to_all(struct metrics_http *http, struct link *waiting,
 static enum MHD_Result await_report(struct metrics_http *http, struct MHD_Connection *connection,
                                     bool wants_metrics) {
     struct peer *peer =
-        http->mhd.get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
     if (!link_is_linked(&peer->link) || atomic_load(&http->is_stopping))
         return MHD_NO;
     peer->wants_metrics = wants_metrics;
     link_push_back(&http->queued, &peer->waiting);
-    http->mhd.suspend_connection(connection);
+    MHD_suspend_connection(connection);
     return MHD_YES;
 }
 
 static enum MHD_Result respond_with_status(struct metrics_http *http, struct MHD_Connection *connection) {
-    const char *argument = http->mhd.lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "after");
+    const char *argument = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "after");
     int64_t after = 0;
     if (argument && !num_parse_int(bytes_cstr(argument), &after))
-        return respond(http, connection, MHD_HTTP_BAD_REQUEST, plain_text,
+        return respond(connection, MHD_HTTP_BAD_REQUEST, plain_text,
                        BYTES_LIT("after must be an integer.\n"));
     struct buf json = {0};
     status_history_put(http->history, after, io_clock_ms(CLOCK_MONOTONIC), &json);
-    enum MHD_Result result = respond(http, connection, MHD_HTTP_OK, "application/json", buf_bytes(&json));
+    enum MHD_Result result = respond(connection, MHD_HTTP_OK, "application/json", buf_bytes(&json));
     buf_deinit(&json);
     return result;
 }
 
-static enum MHD_Result on_request(void *context, struct MHD_Connection *connection, const char *path,
+static enum MHD_Result on_request(void *http, struct MHD_Connection *connection, const char *path,
                                   const char *method, [[maybe_unused]] const char *version,
                                   [[maybe_unused]] const char *body, [[maybe_unused]] size_t *body_bytes,
                                   [[maybe_unused]] void **request_state) {
@@ -209,9 +192,8 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *connecti
         {"/status.js", "text/javascript", status_js, sizeof status_js},
         {"/chart.js", "text/javascript", chart_min_js, sizeof chart_min_js},
     };
-    struct metrics_http *http = context;
     if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
-        return respond(http, connection, MHD_HTTP_METHOD_NOT_ALLOWED, plain_text,
+        return respond(connection, MHD_HTTP_METHOD_NOT_ALLOWED, plain_text,
                        BYTES_LIT("This port is read-only.\n"));
     if (strcmp(path, "/metrics") == 0 || strcmp(path, "/readyz") == 0)
         return await_report(http, connection, strcmp(path, "/metrics") == 0);
@@ -219,9 +201,8 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *connecti
         return respond_with_status(http, connection);
     for (size_t i = 0; i < COUNT_OF(files); i++)
         if (strcmp(path, files[i].path) == 0)
-            return respond(http, connection, MHD_HTTP_OK, files[i].type,
-                           bytes_of(files[i].body, files[i].bytes));
-    return respond(http, connection, MHD_HTTP_NOT_FOUND, plain_text,
+            return respond(connection, MHD_HTTP_OK, files[i].type, bytes_of(files[i].body, files[i].bytes));
+    return respond(connection, MHD_HTTP_NOT_FOUND, plain_text,
                    BYTES_LIT("Not found. The paths are /, /metrics, /healthz and /readyz.\n"));
 }
 
@@ -231,7 +212,7 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *connecti
 static void drop(struct metrics_http *http, struct peer *peer) {
     link_remove(&peer->link);
     http->peer_count--;
-    shutdown(http->mhd.get_connection_info(peer->connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
+    shutdown(MHD_get_connection_info(peer->connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
              SHUT_RDWR);
     if (link_is_linked(&peer->waiting))
         respond_with_report(http, peer, NULL, BYTES_NONE);
@@ -265,7 +246,7 @@ static void on_connection(void *context, struct MHD_Connection *connection, void
     peer->connection = connection;
     peer->deadline_ms = io_clock_ms(CLOCK_MONOTONIC) + CONNECTION_MS;
     const struct sockaddr *from =
-        http->mhd.get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
     socklen_t from_bytes =
         from->sa_family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
     (void)getnameinfo(from, from_bytes, peer->address, sizeof peer->address, NULL, 0, NI_NUMERICHOST);
@@ -323,10 +304,10 @@ static void *serve(void *context) {
     struct metrics_http *http = context;
     struct pollfd fds[] = {
         {.fd = http->wake_fd, .events = POLLIN},
-        {.fd = http->mhd.get_daemon_info(http->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, .events = POLLIN},
+        {.fd = MHD_get_daemon_info(http->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, .events = POLLIN},
     };
     while (!atomic_load(&http->is_stopping)) {
-        (void)http->mhd.run(http->daemon);
+        (void)MHD_run(http->daemon);
         int64_t now_ms = io_clock_ms(CLOCK_MONOTONIC);
         int64_t wait_ms = drop_expired(http, now_ms) - now_ms;
         int64_t probe_ms = status_history_tick(http->history, now_ms) - now_ms;
@@ -334,21 +315,21 @@ static void *serve(void *context) {
         MHD_UNSIGNED_LONG_LONG library_ms;
         wait_ms = MIN_OF(probe_ms, wait_ms);
         wait_ms = MIN_OF(report_ms, wait_ms);
-        if (http->mhd.get_timeout(http->daemon, &library_ms) == MHD_YES && library_ms < (uint64_t)wait_ms)
+        if (MHD_get_timeout(http->daemon, &library_ms) == MHD_YES && library_ms < (uint64_t)wait_ms)
             wait_ms = (int64_t)library_ms;
         if (poll(fds, COUNT_OF(fds), (int)wait_ms) > 0 && fds[0].revents)
             (void)eventfd_read(http->wake_fd, &(eventfd_t){0});
     }
     respond_to_all(http, &http->asked, NULL); /* the library cannot stop with suspended connections */
     respond_to_all(http, &http->queued, NULL);
-    (void)http->mhd.run(http->daemon);
+    (void)MHD_run(http->daemon);
     return NULL;
 }
 
 /* Takes a server whose thread is not running. */
 static void destroy(struct metrics_http *http, struct shard *shard) {
     if (http->daemon)
-        http->mhd.stop_daemon(http->daemon);
+        MHD_stop_daemon(http->daemon);
     metrics_source_free(http->source, shard);
     status_history_free(http->history, shard);
     if (http->wake_fd >= 0)
@@ -356,25 +337,10 @@ static void destroy(struct metrics_http *http, struct shard *shard) {
     mem_free(http);
 }
 
-/* The library stays loaded. After a failure, dlerror has the reason. */
-static bool load_library(struct library *mhd) {
-    static_assert(MHD_VERSION < 0x02000000, "version 2 has another name");
-    void *handle = dlopen("libmicrohttpd.so.12", RTLD_NOW), *symbol;
-#define LOAD(name) &&(symbol = dlsym(handle, "MHD_" #name)) && memcpy(&mhd->name, &symbol, sizeof symbol)
-    return handle LIBRARY_FUNCTIONS(LOAD);
-#undef LOAD
-}
-
 bool metrics_http_start(struct server *server) {
     const struct config *config = server->config;
     if (config_monitoring(config)->metrics_port == 0)
         return true;
-    struct library mhd;
-    if (!load_library(&mhd)) {
-        logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot load libmicrohttpd for metrics-port: %s",
-                   dlerror());
-        return false;
-    }
     const char *address =
         config_monitoring(config)->metrics_bind ? config_monitoring(config)->metrics_bind : "";
     struct listener listener = {0};
@@ -387,17 +353,16 @@ bool metrics_http_start(struct server *server) {
     }
     struct metrics_http *http = mem_zalloc(sizeof *http);
     http->server = server;
-    http->mhd = mhd;
     link_init_head(&http->peers);
     link_init_head(&http->queued);
     link_init_head(&http->asked);
     http->wake_fd = eventfd(0, EFD_CLOEXEC);
     http->source = metrics_source_new(server, http->wake_fd);
     http->history = status_history_new(server, io_clock_ms(CLOCK_MONOTONIC));
-    http->daemon = http->mhd.start_daemon(
-        MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, on_request, http, MHD_OPTION_LISTEN_SOCKET,
-        listener.io.fd, MHD_OPTION_CONNECTION_LIMIT, (unsigned)(CONNECTIONS_MAX + CLOSING_MAX),
-        MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_END);
+    http->daemon = MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, on_request, http,
+                                    MHD_OPTION_LISTEN_SOCKET, listener.io.fd, MHD_OPTION_CONNECTION_LIMIT,
+                                    (unsigned)(CONNECTIONS_MAX + CLOSING_MAX), MHD_OPTION_NOTIFY_CONNECTION,
+                                    on_connection, http, MHD_OPTION_END);
     if (http->wake_fd < 0 || !http->daemon || pthread_create(&http->thread, NULL, serve, http) != 0) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot start the thread for metrics-port: check the limits on threads and open files");

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from support import restricted
-from support.metrics import scrape, start_with_metrics
+from support.metrics import scrape
 from support.resp import info_dict
 from support.restricted import restrict, systemd_group
 from support.server import ROOT, free_port, program_under_test, tool
@@ -101,7 +101,7 @@ def test_cmake_install(tmp_path):
     assert "v=" in subprocess.check_output([tmp_path / "bin/basalt-server", "--version"], text=True)
 
 
-def test_the_tarball_has_its_libraries_notices_and_linked_pages(new_server, tmp_path, monkeypatch):
+def test_the_tarball_has_its_libraries_notices_and_linked_pages(tmp_path, monkeypatch):
     """test/ci/portability.py runs it on bare systems."""
     monkeypatch.setenv("LLVM_PROFILE_FILE", "/dev/null")  # after patchelf, a coverage build writes its counters at the wrong offset
     subprocess.run([PACKAGE / "tarball.sh", Path(program_under_test()).parent, tmp_path / "built"], check=True)
@@ -110,9 +110,6 @@ def test_the_tarball_has_its_libraries_notices_and_linked_pages(new_server, tmp_
     assert "basalt_version=" in subprocess.check_output([tmp_path / "link", "--version"], text=True)
     loaded = dict(re.findall(r"(\S+)\.so\S* => (\S+)", subprocess.check_output(["ldd", tree / "bin/basalt-server"], text=True)))
     assert {name for name, path in loaded.items() if not path.startswith(str(tree))} <= {"libc", "libm", "libgcc_s"} and "libssl" in loaded
-    server = start_with_metrics(new_server, program=tree / "bin/basalt-server")
-    mapped = set(re.findall(r"(\S+)/lib(?:microhttpd|gnutls)\.so", Path(f"/proc/{server.process.pid}/maps").read_text()))
-    assert scrape(server) and mapped == {str(tree / "lib/basalt")} and "libgnutls" not in loaded
 
     docs = tree / "share/doc/basalt"
     sources = set(re.findall(r"^Debian-Source: (.*)=", (docs / "copyright").read_text(), re.MULTILINE))

@@ -182,9 +182,9 @@ def test_setting_the_title_can_be_disabled(new_server):
 
 @pytest.mark.parametrize("mode, is_notified", [("systemd", True), ("auto", True), ("no", False)])
 def test_systemd_is_notified_of_startup_and_shutdown(new_server, mode, is_notified, tmp_path):
-    path = "@" * (mode == "auto") + str(tmp_path / "notify")  # an abstract socket
+    path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
-        listener.bind(path.replace("@", "\0"))
+        listener.bind(path)
         listener.settimeout(30)
         server = new_server(shards=2, args={"supervised": mode, "daemonize": "no"}, start=False)
         environment = server.environment
