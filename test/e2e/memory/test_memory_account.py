@@ -416,7 +416,7 @@ def test_an_unread_reply_is_counted_once(new_server):
     assert info(client, "used_memory") < before + info(client, "mem_clients_normal") + 8 * MB
 
 
-@pytest.mark.own_shards("its limit has no room for many copies of search definitions, queries and best rows")
+@pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_the_documents_of_a_backlog_do_not_each_get_a_margin(new_server):
     client = new_server(shards=1, args={"maxmemory": "8mb"}).client()
     writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" + "p" * 30 for i in range(16))) for d in range(400)]

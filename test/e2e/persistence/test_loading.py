@@ -140,6 +140,8 @@ def test_progress_is_steady(new_server, shard_count, source):
         return info["loading"] == "1"
 
     wait_until(lambda: look() and len({value for value in seen if 5 < value < 95}) >= 5)
-    assert client("CONFIG", "SET", "key-load-delay", 0) == "OK"
-    wait_until(lambda: not look())
-    assert seen == sorted(seen) and seen[-1] <= 100 and client("DBSIZE") == count
+    if source != "primary":  # a replica's load keeps the settings with which it has begun
+        assert client("CONFIG", "SET", "key-load-delay", 0) == "OK"
+        wait_until(lambda: not look())
+        assert client("DBSIZE") == count
+    assert seen == sorted(seen) and seen[-1] <= 100
