@@ -34,7 +34,7 @@ WRITES = {
 }
 
 
-@pytest.mark.own_shards("its limits are sized for few shards")
+@pytest.mark.own_shards("its maxmemory has no room for each of many shards to expand a value of its own")
 @pytest.mark.axes("way")
 @pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.slow), 3])
 @pytest.mark.parametrize("way", [way if way in ("multi", "undeclared") else pytest.param(way, marks=pytest.mark.slow) for way in WRITES])
@@ -87,7 +87,7 @@ def receives(client, expected):
     return at == len(expected)
 
 
-@pytest.mark.own_shards("its limits are sized for few shards")
+@pytest.mark.own_shards("its maxmemory has no room for each of many shards to expand a value of its own")
 @pytest.mark.axes("way")
 @pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
 def test_many_clients_take_turns_to_expand_large_values(new_server, way):

@@ -160,7 +160,7 @@ def test_a_cold_read_holds_up_no_other_key(start):
     assert [reader.reply() for _ in range(4)] == [value_of("{a}1"), "OK", [b"new", value_of("{a}2")], "OK"]
 
 
-@pytest.mark.own_shards("its limits are sized for few shards")
+@pytest.mark.own_shards("its maxmemory has no room for the flash tier's buffers of many shards")
 def test_a_command_cannot_pull_the_whole_file_into_ram(start):
     """The server has one shard. With more, the writes that set up the test can get OOM on a busy machine if the device lags
     (docs/guides/COMPATIBILITY.md)."""

@@ -95,7 +95,7 @@ WIDE_READS = {
 }
 
 
-@pytest.mark.own_shards("its limits are sized for few shards")
+@pytest.mark.own_shards("its maxmemory has no room for the flash tier's buffers of many shards")
 @pytest.mark.axes("form", "policy")
 @pytest.mark.slow
 @pytest.mark.parametrize("form, policy", zip(WIDE_READS, itertools.cycle(["allkeys-lru", "noeviction"])))

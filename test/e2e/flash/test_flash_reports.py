@@ -51,7 +51,7 @@ def test_info_metrics_and_status_follow_the_load(new_server):
     wait_for_info(client, "flash", "flash_status", "full")
 
 
-@pytest.mark.own_shards("its limits are sized for few shards")
+@pytest.mark.own_shards("its maxmemory has no room for the flash tier's buffers of many shards")
 def test_the_doctor_says_when_the_file_cannot_fill(new_server):
     client = new_server(args=FLASH | {"maxmemory": "10mb"}).client()
     client.pipeline(*[("SETRANGE", key, 7000, "x") for key in range(1500)])

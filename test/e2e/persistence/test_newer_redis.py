@@ -255,7 +255,7 @@ def test_bitmaps_stay_within_the_limits(new_server, tmp_path):
         assert TOO_LARGE in client("RESTORE", "new", 0, dump(bitmap(size, (0, [0]), upper=1), 17))
 
 
-@pytest.mark.own_shards("its limits are sized for few shards")
+@pytest.mark.own_shards("its maxmemory has no room for the flash tier's buffers of many shards")
 @pytest.mark.parametrize("size, count, fits", [(MB // 32, 1200, True), (MB // 32, 4000, False), (4 * MB, 10, True), (40 * MB, 1, False)])
 def test_a_flash_tier_makes_room_only_for_bitmaps_that_can_move(new_server, flash_dir, tmp_path, size, count, fits):
     snapshot = rdb_file(17, *(record(b"k%d" % i, bitmap(size)) for i in range(count)))
