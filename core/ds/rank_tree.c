@@ -17,7 +17,7 @@
  * I6  bytes is the sum of mem_good_size over all leaves and nodes.
  *
  * Full nodes split in half, except at the ends of the tree, where the new member starts a new leaf. Sorted input, as in
- * an RDB load, therefore fills leaves completely.
+ * an RDB load, therefore fills leaves and inner nodes completely.
  *
  * A skiplist costs 20 bytes per member and a cache miss per step. This tree costs 8 to 12 bytes per member, and a
  * search among a million touches three nodes, a leaf and one or two members. */

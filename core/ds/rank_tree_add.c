@@ -179,9 +179,10 @@ static void insert_child(struct rank_tree *t, struct rank_path *path, unsigned l
         }
         bool is_rightmost =
             right.ptr == (void *)t->last || right.first == zset_member_of_word(t->last->words[0]);
-        unsigned from = at + 1 == RANK_NODE_MAX && is_rightmost ? RANK_NODE_MAX : RANK_NODE_MAX / 2;
+        bool is_leftmost = left.first == zset_member_of_word(t->first->words[0]);
+        unsigned from = is_leftmost ? 1 : split_point(RANK_NODE_MAX, at + 1, false, is_rightmost);
         struct rank_node *next = node_split(t, node, from);
-        if (at + 1 <= from && from != RANK_NODE_MAX)
+        if (at + 1 <= from && from != RANK_NODE_MAX && !is_leftmost)
             node_insert(node, at + 1, right);
         else
             node_insert(next, at + 1 - from, right);

@@ -408,10 +408,11 @@ def test_a_load_keeps_all_keys_and_what_each_policy_knows_of_them(new_server, ap
     assert queue("DBSIZE") == 3 * KEYS_PER_MIB and is_oom(queue("SET", "more", "x"))
 
 
-def test_a_load_gives_the_table_no_more_room_than_it_had(new_server):
+@pytest.mark.parametrize("call", ["'SET', i, 'value'", "'ZADD', 'scores', i, i"])
+def test_a_load_gives_a_table_or_tree_no_more_room_than_it_had(new_server, call):
     """The size of a table also depends a little on the seed."""
     server, _, _, queue = start(new_server, 1, hash_seed="fixed")
-    assert queue("MSET", *(text for key in range(12000) for text in (key, "value"))) == "OK" and queue("SAVE") == "OK"
+    assert queue.pipeline(("EVAL", f"for i = 0, 11999 do redis.call({call}) end", 0), "SAVE") == [None, "OK"]
     before = used(queue, QUEUE)
     server.kill()
     assert used(server.start().client(), QUEUE) <= before
