@@ -357,6 +357,10 @@ struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash
 static inline void count_loan(struct keyspace *ks, const struct keyspace_loan *loan, int change) {
     ks->lent.count += (uint32_t)change;
     ks->lent.bytes += loan->bytes * (size_t)change;
+    if (UNLIKELY(loan->is_movable)) {
+        ks->lent.movable_bytes += loan->bytes * (size_t)change;
+        ks->totals->lent_movable_bytes += loan->bytes * (size_t)change;
+    }
     if (UNLIKELY(loan->is_subexpiring))
         ks->lent.subexpiring += (uint32_t)change;
     if (loan->expire_ms == ENTRY_NO_EXPIRE)
@@ -373,11 +377,13 @@ struct entry *keyspace_lend(struct keyspace *ks, struct bytes key, uint64_t hash
         *loan_out = (struct keyspace_loan){0};
         return NULL;
     }
-    *loan_out = (struct keyspace_loan){.bytes = bytes - ks->bytes,
-                                       .expire_ms = entry_expire_ms(e),
-                                       .length_bin = (uint8_t)entry_length_known_bin(e),
-                                       .is_counted = true,
-                                       .is_subexpiring = ks->subexpiring != subexpiring};
+    *loan_out =
+        (struct keyspace_loan){.bytes = bytes - ks->bytes,
+                               .expire_ms = entry_expire_ms(e),
+                               .length_bin = (uint8_t)entry_length_known_bin(e),
+                               .is_counted = true,
+                               .is_subexpiring = ks->subexpiring != subexpiring,
+                               .is_movable = ks->tier != NULL && keyspace_tier_is_movable(ks->tier, e)};
     length_counts_add(&ks->length_counts, loan_out->length_bin);
     count_loan(ks, loan_out, 1);
     return e;
@@ -526,6 +532,7 @@ void keyspace_own_totals(const struct keyspace *ks, struct keyspace_totals *tota
     totals_out->expiring = ks->expiring;
     totals_out->stubs = ks->stubs;
     totals_out->flash_bytes = ks->flash_bytes;
+    totals_out->lent_movable_bytes = ks->lent.movable_bytes;
     totals_out->blessed = ks->blessed;
     totals_out->blessed_expiring = ks->blessed_expiring;
     for (unsigned i = 0; i < KEYSPACE_CLASS_COUNT; i++)

@@ -76,12 +76,13 @@ struct keyspace_amount {
 
 /* Key counts summed over several keyspaces. Each keyspace updates the sums as it changes; see keyspace_set_totals. */
 struct keyspace_totals {
-    size_t count;            /* of keyspace_count */
-    size_t expiring;         /* of keyspace_expiring_count */
-    size_t stubs;            /* keys whose value is on flash (keyspace_tier.h) */
-    size_t flash_bytes;      /* the space that those values take */
-    size_t blessed;          /* keys with entry_is_blessed */
-    size_t blessed_expiring; /* blessed keys with a TTL */
+    size_t count;              /* of keyspace_count */
+    size_t expiring;           /* of keyspace_expiring_count */
+    size_t stubs;              /* keys whose value is on flash (keyspace_tier.h) */
+    size_t flash_bytes;        /* the space that those values take */
+    size_t lent_movable_bytes; /* of keyspace_lent.movable_bytes */
+    size_t blessed;            /* keys with entry_is_blessed */
+    size_t blessed_expiring;   /* blessed keys with a TTL */
     /* Has keyspace_db_bit of each database whose figures have changed. The reader clears it. */
     uint64_t changed_dbs;
     struct link emptied; /* for keyspace_pop_emptied; unused unless it is initialised as a list */
@@ -127,13 +128,14 @@ struct keyspace_loan {
     size_t bytes;
     int64_t expire_ms;
     uint8_t length_bin;
-    bool is_counted, is_subexpiring;
+    bool is_counted, is_subexpiring, is_movable;
 };
 
 /* Numbers of keys on loan, which keyspace_count and the like leave out. */
 struct keyspace_lent {
     uint32_t count, expiring, subexpiring;
-    size_t bytes; /* what these keys took when they were lent */
+    size_t bytes;         /* what these keys took when they were lent */
+    size_t movable_bytes; /* the part that can move to flash once it is back */
 };
 
 /* Like keyspace_take, for a key that another thread borrows. Until keyspace_end_loan, the key stays in

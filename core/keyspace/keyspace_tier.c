@@ -185,6 +185,7 @@ void keyspace_tier_unmark(struct keyspace *ks, struct entry *e) {
 void keyspace_tier__add_totals(const struct keyspace *ks, int sign) {
     ks->totals->stubs += (size_t)sign * ks->stubs;
     ks->totals->flash_bytes += (size_t)sign * ks->flash_bytes;
+    ks->totals->lent_movable_bytes += (size_t)sign * ks->lent.movable_bytes;
     for (unsigned i = 0; ks->sizes != NULL && i < KEYSPACE_CLASS_COUNT; i++) {
         ks->totals->classes[i].count += (size_t)sign * ks->sizes->classes[i].count;
         ks->totals->classes[i].bytes += (size_t)sign * ks->sizes->classes[i].bytes;

@@ -172,6 +172,8 @@ static inline bool execute_has_waited(const struct shard *shard, const struct re
 
 bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {
     bool has_waited = execute_has_waited(shard, r);
+    if (r->command->flags & CMD_AMPLIFIES)
+        memory_limits_catch_up(shard);
     if (has_waited && r->multi != NULL && request_may_write(r))
         (void)eviction_free_memory(
             memory_limits_of(shard, r->db)); /* only admission can refuse a transaction */
@@ -189,8 +191,12 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
 
 /* False if execute_check_maxmemory has nothing to do, as for every read and while memory fits. */
 static inline bool execute_needs_memory_check(const struct shard *shard, const struct request *r) {
-    return ((r->command->flags & CMD_DENYOOM) || r->multi != NULL) && execute_has_waited(shard, r) &&
-           !eviction_fits(memory_limits_of(shard, r->db), 0);
+    uint32_t flags = r->command->flags;
+    if (!(flags & (CMD_DENYOOM | CMD_AMPLIFIES)) && r->multi == NULL)
+        return false;
+    if (UNLIKELY(flags & CMD_AMPLIFIES))
+        return memory_limits_has_dbs(shard) || !eviction_fits(shard->eviction, 0);
+    return execute_has_waited(shard, r) && !eviction_fits(memory_limits_of(shard, r->db), 0);
 }
 
 /* The slow path of execute_request, for when some key is locked or cold, memory or the slot must be checked, or the

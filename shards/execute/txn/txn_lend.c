@@ -620,6 +620,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     run_leave(&shard->run, &run);
     engine->stats.dirty += lend->effects->dirty;
     struct eviction *grown = lend->is_write ? memory_limits_of(shard, lend->txn->request.db) : NULL;
+    bool amplifies = lend->txn->request.command->flags & CMD_AMPLIFIES;
     effect_reservation_append(&lend->reservation, buf_bytes(&lend->effects->text));
     buf_deinit(&lend->effects->text);
     txn_serve_blocked(shard, lend);
@@ -634,8 +635,10 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     } else {
         txn_release(shard, lend->txn);
     }
-    if (grown != NULL)
-        eviction_enforce(grown); /* admission has not seen this growth */
+    if (amplifies) /* admission has not seen this growth */
+        memory_limits_catch_up(shard);
+    else if (grown != NULL)
+        eviction_enforce(grown);
     key_locks_run_ready(shard, &shard->locks);
 }
 

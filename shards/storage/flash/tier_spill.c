@@ -6,9 +6,9 @@
  *   less than its share  it spills                              a borrower evicts, or else the limit itself
  *   its share            it *borrows*, for keys it may evict    it evicts, or refuses writes
  *
- * Other keys could not give the space back, so the file is full for them at the share. A load and a replica take what
+ * Other keys might never give the space back, so the file is full for them at the share. A load and a replica take what
  * they need. A borrower gives space back on the shard that spills, so it must have keys there. While it has room in
- * RAM, its values return there instead of being evicted.
+ * RAM, its values return there instead, also those that it may not evict, as after its share has shrunk.
  *
  * The documents under the prefix of a search index stay in RAM about 16 times as long as other values. A value that
  * *should stay* is also kept much longer than others of its size: a collection of over 64 KiB that has returned, or
@@ -16,9 +16,9 @@
  *
  *   I1  While a shard must spill, and can or will be able to once the disk has caught up, no shard evicts. If memory
  *       then grows beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
- *   I2  The keys of the movable values may stay locked. If writes or a load have waited SPILL_PATIENCE_MS for searches
- *       that find nothing, the store is closed to those values, so the policy applies. It opens again as soon as
- *       there are others, or a search finds one.
+ *   I2  The keys of the movable values may stay locked or lent. If writes or a load have waited SPILL_PATIENCE_MS for
+ *       searches that find nothing, the store is closed to those values, so the policy applies. It opens again as soon
+ *       as there are others, or a search finds one.
  *   I3  A load spills only values of a limit whose data exceeds its RAM. Any more would take the space in the file that
  *       another limit had before. eviction_shared.loaded_bytes is the sum of the shards' store.loaded_bytes.
  *
@@ -87,9 +87,14 @@ static bool spill_has_share(const struct eviction *limit) {
     return ranking_stored_bytes(limit) >= ranking_store_share(limit);
 }
 
+static bool spill_can_take_back(struct eviction *limit) {
+    return eviction_has_limit(limit) && eviction_is_allowed(limit) && eviction_has_spare_ram(limit);
+}
+
 static bool spill_is_borrower(struct eviction *limit) {
     return limit->limit_bytes != 0 && spill_has_share(limit) && eviction_totals(limit)->stubs != 0 &&
-           limit->store.spared_count < SPILL_REFUSED_MAX && spill_can_evict(limit);
+           limit->store.spared_count < SPILL_REFUSED_MAX &&
+           (spill_can_evict(limit) || spill_can_take_back(limit));
 }
 
 /* A limit that can give back space on this shard, to one that lacks its share; else NULL. */
@@ -144,7 +149,8 @@ static enum spill_verdict spill_verdict(struct tier *tier, struct eviction *limi
 /* `engine` is the shard's, or one that it is loading. */
 static size_t spill_movable_bytes(const struct engine *engine, const struct eviction *limit) {
     struct keyspace_totals own;
-    return eviction_totals_in(limit, engine, &own)->classes[KEYSPACE_MOVABLE].bytes;
+    const struct keyspace_totals *totals = eviction_totals_in(limit, engine, &own);
+    return totals->classes[KEYSPACE_MOVABLE].bytes + totals->lent_movable_bytes;
 }
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine, struct eviction *limit) {
@@ -265,6 +271,15 @@ static double store_gain(struct shard *shard, const struct engine *engine, int d
                                                                           : 1));
 }
 
+/* Keys that the borrower must keep may have all of its space. So after SPILL_REFUSED_MAX tries in vain it is not asked
+ * until the next tick. */
+static void spill_note_recalled(struct tier *tier, struct eviction *borrower, bool has_given_back) {
+    borrower->store.spared_count = has_given_back ? 0 : borrower->store.spared_count + 1;
+    tier->spill.has_given_up |= !has_given_back;
+    ranking_publish(borrower);
+    tier__note_progress(tier);
+}
+
 /* Brings the value that has been read back into RAM. Its key is evicted if it proves too large, or is unreadable. */
 static void spill_end_recall(struct tier *tier, [[maybe_unused]] void *ctx) {
     struct shard *shard = tier->shard;
@@ -281,13 +296,13 @@ static void spill_end_recall(struct tier *tier, [[maybe_unused]] void *ctx) {
         hash_share(value, databases_hash_names(&shard->engine, key.db));
         keyspace_tier_exchange(ks, key.hash, key.entry, value);
         value = key.entry;
-    } else if (may_change) {
-        (void)!eviction_victim_try_evict(shard, &key);
+        spill_note_recalled(tier, limit, true);
+    } else {
+        spill_note_recalled(tier, limit, may_change && eviction_victim_try_evict(shard, &key));
     }
     entry_free(value);
     tier_spill__drop_recall(tier);
     eviction_publish(limit);
-    tier__note_progress(tier);
 }
 
 void tier_spill__drop_recall(struct tier *tier) {
@@ -296,28 +311,21 @@ void tier_spill__drop_recall(struct tier *tier) {
     buf_deinit(&tier->spill.recalled_name);
 }
 
-/* Takes space from the borrower: one of its values returns to RAM, or else that key is evicted. Keys that it must keep
- * may have all of its space. So after SPILL_REFUSED_MAX searches in vain it is not asked until the next tick. */
+/* Takes space from the borrower: one of its values returns to RAM, or else that key is evicted. */
 static unsigned spill_recall(struct tier *tier, struct eviction *borrower) {
-    struct evict_source keys = eviction_victim_source(borrower);
-    struct evict_victim victim = ranking_pop_stored(borrower, &keys);
-    if (victim.entry == NULL) {
-        borrower->store.spared_count++;
-        tier->spill.has_given_up = true;
-        return 1;
-    }
-    borrower->store.spared_count = 0;
-    if (eviction_fits(borrower, keyspace_tier_cold_bytes(&tier->cold.keyspace, victim.entry))) {
+    /* The values that it may not evict may all be too large for its free RAM. */
+    bool takes_any = spill_can_take_back(borrower) && borrower->store.spared_count < SPILL_REFUSED_MAX / 2;
+    struct evict_victim victim = ranking_pop_stored(borrower, takes_any);
+    if (victim.entry != NULL &&
+        eviction_fits(borrower, keyspace_tier_cold_bytes(&tier->cold.keyspace, victim.entry))) {
         tier->spill.recalled = victim;
         buf_put_bytes(&tier->spill.recalled_name, entry_key(victim.entry));
         tier->spill.recall = tier_read__new(tier, entry_location(victim.entry));
         tier_read__start(tier->spill.recall, TIER_QUEUE_LARGE, spill_end_recall, NULL);
         return 1;
     }
-    if (!eviction_victim_try_evict(tier->shard, &victim))
-        return 0;
-    ranking_publish(borrower);
-    tier__note_progress(tier);
+    spill_note_recalled(tier, borrower,
+                        victim.entry != NULL && eviction_victim_try_evict(tier->shard, &victim));
     return 1;
 }
 
@@ -332,6 +340,36 @@ static unsigned store_move(struct eviction *limit, const struct evict_victim *vi
     return 1;
 }
 
+/* Moves a value, frees it, and blocks until it is on the device. */
+static void spill_now(struct tier *tier, const struct evict_victim *victim) {
+    struct shard *shard = tier->shard;
+    struct large_move *passed = tier->large.move; /* I3 of tier_large.c */
+    tier->large.move = NULL;
+    tier->write.is_blocking = true;
+    (void)spill_value(tier, &shard->engine, victim);
+    while (engine_has_garbage(&shard->engine))
+        (void)engine_free_step(&shard->engine, BUDGET_FIXED(BUDGET_ALLOWANCE));
+    tier_write__write_now(tier);
+    tier->write.is_blocking = false;
+    tier->large.move = passed;
+}
+
+static bool store_move_now(struct eviction *limit) {
+    struct shard *shard = limit->shard;
+    struct tier *tier = shard->tier;
+    if (busy_interrupts_command(shard) || tier->spill.recall != NULL ||
+        spill_verdict(tier, limit) > SPILL_WAIT)
+        return false;
+    struct evict_pool pool = {0};
+    struct evict_victim victim = ranking_pop_movable(limit, &shard->engine, &pool);
+    evict_pool_deinit(&pool);
+    int64_t used = eviction_used_bytes(limit);
+    if (victim.entry != NULL &&
+        (!spill_must_borrow(tier, limit) || evict_is_eligible(victim.entry, limit->rules)))
+        spill_now(tier, &victim);
+    return eviction_used_bytes(limit) < used;
+}
+
 static uint64_t store_capacity_bytes(const struct shard *shard) {
     return (uint64_t)shard->tier->file->capacity_bytes;
 }
@@ -340,8 +378,8 @@ static bool store_is_held(const struct shard *shard, uint64_t hash) {
     return tier_promoted__is_held(shard->tier, hash) || tier_wanted__has(shard->tier, hash);
 }
 
-const struct ranking_store tier_spill__store = {store_state, store_gain, store_move, store_capacity_bytes,
-                                                store_is_held};
+const struct ranking_store tier_spill__store = {store_state,    store_gain,           store_move,
+                                                store_move_now, store_capacity_bytes, store_is_held};
 
 /* The total is only peeked at, because a command is running. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
@@ -661,10 +699,7 @@ static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
         (key_locks_has_queue(&shard->locks, key.hash) &&
          !key_locks_is_held_by(&shard->locks, key.hash, shard->run->holder)))
         return;
-    (void)spill_value(tier, &shard->engine, &victim);
-    while (engine_has_garbage(&shard->engine))
-        (void)engine_free_step(&shard->engine, BUDGET_FIXED(BUDGET_ALLOWANCE));
-    tier_write__write_now(tier);
+    spill_now(tier, &victim);
 }
 
 /* An attempt is left alone, because its undo log may point into the values. */
@@ -682,13 +717,8 @@ void tier_spill__within_request(struct tier *tier) {
     }
     int64_t counted = mem_counted_bytes();
     struct tier_changed_key *keys = tier->spill.unplanned.items;
-    struct large_move *passed = tier->large.move; /* I3 of tier_large.c */
-    tier->large.move = NULL;
-    tier->write.is_blocking = true;
     for (size_t i = 0; i < count - SPILL_UNPLANNED_KEPT; i++)
         spill_unplanned(tier, keys[i]);
-    tier->write.is_blocking = false;
-    tier->large.move = passed;
     memmove(keys, keys + count - SPILL_UNPLANNED_KEPT, SPILL_UNPLANNED_KEPT * sizeof *keys);
     tier->spill.unplanned.count = SPILL_UNPLANNED_KEPT;
     int64_t freed = CLAMP(counted - mem_counted_bytes(), 0, (int64_t)tier->spill.unplanned_bytes);

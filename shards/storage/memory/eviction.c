@@ -503,6 +503,15 @@ void eviction_enforce(struct eviction *eviction) {
     eviction_limit_growth(eviction);
 }
 
+void eviction_catch_up(struct eviction *eviction) {
+    const struct ranking_store *store = ranking_store(eviction);
+    while (store != NULL &&
+           eviction_excess_bytes(eviction) > eviction->limit_bytes / MEMORY_OVERRUN_DIVISOR &&
+           eviction_is_allowed(eviction) && !eviction_must_keep_values(eviction) && store->move_now(eviction))
+        continue;
+    eviction_enforce(eviction);
+}
+
 bool eviction_free_memory(struct eviction *eviction) {
     if (LIKELY(eviction_fits(eviction, 0)))
         return true;

@@ -218,6 +218,9 @@ bool eviction_has_headroom(struct eviction *eviction, uint64_t bytes);
  * attempt (run.undo), whose rollback would discard the deletions' effects. */
 void eviction_enforce(struct eviction *eviction);
 
+/* Like eviction_enforce. Beyond the overrun, it first blocks while this shard's values move to the cold store. */
+void eviction_catch_up(struct eviction *eviction);
+
 /* Starts eviction if memory is over the limit. Returns true if a command that needs memory may run, which is the case
  * if memory fits or some shard can evict. */
 bool eviction_free_memory(struct eviction *eviction);

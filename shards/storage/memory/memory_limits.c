@@ -16,8 +16,7 @@
  *   - After SWAPDB or a load, a database that is too large is treated as if its limit had been lowered. Counters and
  *     policies stay with the numbers. A full sync cannot use reserved memory.
  *   - In a script or transaction, each write is checked against the database that it goes to, and a script with a
- *     shebang also against the one in which it begins. These writes, like MOVE, do not wait for that database to
- *     evict.
+ *     shebang also against the one in which it begins. These writes do not wait for that database to evict.
  *
  * A limit needs maxmemory only for flash. Dictionaries, the definitions of indexes and the limit's own state count
  * only towards maxmemory. Writes from another database get OOM once they have taken this one to its
@@ -350,6 +349,16 @@ ATTR_LINK_INLINE void memory_limits_run(struct shard *shard) {
     memory_reclaim_continue(shard->eviction);
     if (UNLIKELY(shard->limits->db_end != 0))
         limits_run_dbs(shard);
+}
+
+static bool limits_catch_up(struct eviction *eviction) {
+    eviction_publish_change(eviction);
+    eviction_catch_up(eviction);
+    return false;
+}
+
+void memory_limits_catch_up(struct shard *shard) {
+    (void)memory_limits_ask_pending(shard, limits_catch_up);
 }
 
 void memory_limits_tick(struct shard *shard) {

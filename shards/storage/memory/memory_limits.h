@@ -63,6 +63,10 @@ int64_t memory_limits_due_ms(struct shard *shard);
 /* Continues the reclaim runs, and enforces the limits of the databases that have changed. Once per iteration. */
 void memory_limits_run(struct shard *shard);
 
+/* Calls eviction_catch_up for maxmemory, and for the databases that have changed. Call beside a command that can add
+ * far more than its arguments, perhaps to another database: admission cannot pace those. */
+void memory_limits_catch_up(struct shard *shard);
+
 /* Calls eviction_publish_change for maxmemory, and for the databases that have changed. Call after a batch, a visit and
  * an event loop iteration. */
 void memory_limits_publish_change(struct shard *shard);

@@ -446,18 +446,20 @@ static uint64_t search_rank_stored(const struct evict_source *source, int db, co
     return 1 + (search_is_stored((const struct search *)source, e) ? search_rank(source, db, e) : 0);
 }
 
-struct evict_victim ranking_pop_stored(struct eviction *eviction, const struct evict_source *keys) {
-    struct search search = {.source = *keys,
+struct evict_victim ranking_pop_stored(struct eviction *eviction, bool takes_any) {
+    struct search search = {.source = eviction_victim_source(eviction),
+                            .rules = takes_any ? rules_for_values(eviction->rules) : *eviction->rules,
                             .eviction = eviction,
                             .engine = &eviction->shard->engine,
                             .shortage = SHORT_OF_STORE};
+    search.source.rules = &search.rules;
     search.source.score = search_rank_stored;
     struct ranking_choice best = {0};
     search_compare(&search, KEYSPACE_PLAIN, &best);
     search_compare(&search, KEYSPACE_COLD, &best);
     if (best.victim.entry == NULL)
         return best.victim;
-    evict_pool_pop(best.pool, keys->rules);
+    evict_pool_pop(best.pool, &search.rules);
     return search_is_stored(&search, best.victim.entry) ? best.victim : (struct evict_victim){0};
 }
 

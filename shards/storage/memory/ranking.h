@@ -41,6 +41,8 @@ struct ranking_store {
     double (*gain)(struct shard *shard, const struct engine *engine, int db, const struct entry *e);
     /* Moves a value, or makes room for it, while the store is ready. Returns the work done, in keys; 0 if none. */
     unsigned (*move)(struct eviction *eviction, const struct evict_victim *victim);
+    /* Moves the best value, and blocks until it is stored. Returns false if that has freed nothing. */
+    bool (*move_now)(struct eviction *eviction);
     uint64_t (*capacity_bytes)(const struct shard *shard);
     /* True if the movable value with this hash must not move now. That includes the value of every locked key. */
     bool (*is_held)(const struct shard *shard, uint64_t hash);
@@ -112,8 +114,9 @@ bool ranking_must_keep_keys(struct eviction *eviction, const struct evict_source
 /* Returns the shard's entry with the highest rank. To take its step, the caller pops it from its pool. */
 struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict_source *keys);
 
-/* Takes the best of the `keys` whose values are in the store. The entry is NULL if the samples have none. */
-struct evict_victim ranking_pop_stored(struct eviction *eviction, const struct evict_source *keys);
+/* Takes the best of the evictable keys, or of all, whose values are in the store. The entry is NULL if the samples have
+ * none. */
+struct evict_victim ranking_pop_stored(struct eviction *eviction, bool takes_any);
 
 /* How full the fullest limited database of `engine` that has compressible values is, as a fraction of its limit and
  * judged by this shard's part. At most 1 if none is above its limit. */

@@ -72,6 +72,25 @@ def test_the_policy_applies_while_all_movable_values_stay_locked(new_server):
     wait_until(lambda: not isinstance(client(*unmovable), Error))
 
 
+@pytest.mark.own_shards("its limits are sized for few shards")
+def test_no_key_is_evicted_while_scripts_have_borrowed_all_movable_values(new_server):
+    server = new_server(tier={"flash-size": "520mb"}, args=stall.ARGS | {"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru"}, shards=2)
+    client, writer, *borrowers = (client_on(server, 0) for _ in range(5))
+    (far,), keys = keys_of(1, 2), keys_of(0, 2, 103)
+    run(client, (("SET", key, NOISE * 20 if key in keys[:3] else 1) for key in keys), depth=1)
+    script = client("SCRIPT", "LOAD", "redis.call('SETBIT', ARGV[1] .. '', 0, 1) return redis.call('EXISTS', ARGV[2] .. '')")
+    with stall.stalled(server, 1):
+        for key, borrower in zip(keys[:3], borrowers, strict=True):
+            borrower.send("EVALSHA", script, 0, key, far)
+        stall.settle(client)
+        writer.send("XADD", f"{{{keys[0]}}}stream", "1-1", "field", NOISE * 30)  # may have to wait for the scripts
+        stall.wait_until_idle(server)
+        stall.settle(client)
+    assert [each.read() for each in (writer, *borrowers)] == [b"1-1", 0, 0, 0]
+    wait_until(lambda: stat(client, "used_memory") <= 8 << 20)
+    assert stat(client, "evicted_keys") == 0
+
+
 def test_a_script_reads_a_key_that_its_transaction_only_tests(start):
     client = start({"flash-spill-all": "yes"}, shards=3)
     run(client, (("SET", key, NOISE[:200]) for key in "abcd"))
@@ -93,6 +112,13 @@ def test_writes_go_on_while_values_spill_down_to_a_lowered_limit(start):
     client = start({"maxmemory": "24mb", "enable-debug-command": "yes"}, program=failpoint_program())
     run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
     run(client, ("DEBUG FAILPOINT direct_write delay=20", "CONFIG SET maxmemory 4mb", "SETRANGE new 100000 x"), depth=1)
+
+
+@pytest.mark.own_shards("its limits are sized for few shards")
+@pytest.mark.parametrize("owner", [0, 1])
+def test_a_flood_of_writes_that_add_much_more_than_they_send_waits_for_the_disk(new_server, owner):
+    server = new_server(tier={"flash-size": "520mb"}, args={"maxmemory": "8mb", "client-turn-us": 1_000_000}, shards=2)
+    run(client_on(server, 0), (("SETRANGE", key, 400_000, "x") for key in keys_of(owner, 2, 60)), depth=100)
 
 
 def test_a_replica_that_ignores_maxmemory_builds_its_indexes(start, new_server):

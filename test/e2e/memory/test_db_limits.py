@@ -201,6 +201,15 @@ def test_move_and_copy_are_checked_against_the_destination(new_server):
     assert before - used(other, QUEUE) == pytest.approx(used(other, 0), rel=0.05) and other("MOVE", "k0", QUEUE) == 1
 
 
+@pytest.mark.axes("command")
+@pytest.mark.parametrize("command", [f"MOVE k# {CACHE}", f"COPY k# k# DB {CACHE}", f"COPY k# copy# DB {CACHE}"])
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_cache_evicts_for_a_flood_of_keys_from_another_database(new_server, shards, command):
+    _, other, _, _ = start(new_server, shards, [CACHE, MIB, "allkeys-lru"], client_turn_us=1_000_000)
+    assert other.pipeline(*(("SETRANGE", f"k{i}", 20_000, "x") for i in range(400))) == [20_001] * 400
+    assert other.pipeline(*(command.replace("#", str(i)) for i in range(400))) == [1] * 400
+
+
 def test_limits_and_counters_stay_with_the_number_in_swapdb(new_server):
     _, other, cache, queue = start(new_server)
     assert write(other, 6) == 0 and queue("GET", "missing") is None
@@ -531,14 +540,14 @@ def test_a_borrower_loses_no_key_that_frees_no_flash(new_server, flash_dir):
     assert dbstats(other)[0]["evicted_keys"] > 0 and cache("DBSIZE") == 2300
 
 
-@pytest.mark.parametrize("compression", ["no", "yes"])
-def test_a_borrower_with_free_ram_gives_back_flash_without_losing_keys(new_server, flash_dir, compression):
+@pytest.mark.parametrize("compression, policy", [("no", "allkeys-auto"), ("yes", "allkeys-auto"), ("no", "noeviction"), ("no", "volatile-lru")])
+def test_a_borrower_with_free_ram_gives_back_flash_without_losing_keys(new_server, flash_dir, compression, policy):
     """With its new limit, the cache still has more than its share. The others need about 1 MB of that.
     Its fresh values, which could be compressed, give back no space."""
     _, other, cache, _ = start_with_flash(new_server, flash_dir, compression_enabled=compression)
     pages = write_noise(cache, 2100)
     wait_until_within(cache, CACHE)
-    assert other("CONFIG", "SET", "db-maxmemory", f"{CACHE} 3mb allkeys-auto {QUEUE} 0 noeviction") == "OK"
+    assert other("CONFIG", "SET", "db-maxmemory", f"{CACHE} 3mb {policy} {QUEUE} 0 noeviction") == "OK"
     pages |= write_noise(cache, 150, "fresh")
     before = dbstats(other)[CACHE]["flash_bytes"]
     assert other("CONFIG", "SET", "maxmemory-policy", "noeviction") == "OK" and len(write_noise(other, 3300)) == 3300
