@@ -470,6 +470,13 @@ void conn_skip_input(struct conn *conn, uint64_t offset) {
     must(conn->input.query_start <= conn->input.query.len);
 }
 
+/* Asks conn_host.try_leave at once. By the time of the flush, the host may have a new reason to refuse, every time. */
+ATTR_COLD static void conn_resume_leaving(struct conn *conn) {
+    if (!conn->close_asap && reply_order_is_idle(&conn->order))
+        (void)conn_try_leave(conn);
+    conn_schedule_flush(conn);
+}
+
 void conn_resume(struct conn *conn) {
     if (!conn->is_blocked || conn->is_reading || conn->close_asap)
         return;
@@ -479,8 +486,8 @@ void conn_resume(struct conn *conn) {
     conn->is_reading = true;
     conn_read_query(conn);
     conn->is_reading = false;
-    if (UNLIKELY(conn->close_after_reply)) /* see conn_host.try_leave */
-        conn_schedule_flush(conn);
+    if (UNLIKELY(conn->close_after_reply))
+        conn_resume_leaving(conn);
     conn_apply_backpressure(conn);
     conn_end_reading(conn);
 }

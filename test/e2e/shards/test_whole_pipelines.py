@@ -383,6 +383,28 @@ def test_a_subscriber_leaves_after_a_transaction_that_publishes(new_server):
     assert neighbour("PUBLISH", "channel", 3) == 0 and client.reply()[::3] in ([1, 1], [0, 0])
 
 
+def test_a_subscriber_that_quits_leaves_while_transactions_keep_publishing(new_server):
+    server, client, _ = start(new_server, stall.ARGS)
+    writers, leaver, stayer = [client_on(server, i % 3) for i in range(6)], client_on(server, 3), client_on(server, 3)
+    client("SETRANGE", OTHER, 300, "x")
+    leaver("SUBSCRIBE", "left")
+    stayer("SUBSCRIBE", "channel")
+    commands = [("MULTI",), ("PUBLISH", "channel", 1), ("LCS", OTHER, OTHER, "LEN"), ("COPY", KEY, OTHER), ("PUBLISH", "left", 1), ("EXEC",)] * 20
+
+    def send_more():
+        for writer in writers:
+            writer.send_raw(b"".join(encode(*command) for command in commands))
+
+    send_more()
+    stayer.read()
+    leaver.send("QUIT")
+    while leaver.read() != "OK":
+        pass
+    send_more()
+    assert [[writer.reply() for _ in commands * 2][-1][-1] for writer in writers] == [0] * len(writers)
+    assert leaver.is_closed()
+
+
 def test_a_pipeline_that_causes_backpressure_finishes_and_an_administrator_can_end_that(new_server):
     args = {"snapshot-buffer-limit": "1mb", "rdbcompression": "no", "enable-debug-command": "yes"}
     server = new_server(program=failpoint_program(), shards=1, args=NOTHING_IS_SLOW | args)
