@@ -134,12 +134,12 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
     for (;;) {
         if (!resp_parser_is_midway(&conn->input.parser))
             *at_out = conn_parse_fast(w, data, *at_out);
+        if (*at_out == data.len)
+            return RESP_MORE;
         struct conn_request *r = &w->requests[w->count];
         struct bytes *args = &w->args[w->arg_count];
         if (!conn_window_has_room(w, r, args))
             return RESP_COMMAND;
-        if (*at_out == data.len)
-            return RESP_MORE;
         size_t used;
         conn_request_init(r, 0, args, 0);
         enum resp_status status =

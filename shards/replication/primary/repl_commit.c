@@ -435,7 +435,9 @@ void repl_commit_run(struct shard *shard, struct repl_commit_facts facts) {
         set_leading(shard, false); /* I4 */
     if (!goals->duties.is_leading || !history->is_active)
         goals->ends[GOAL_SENT].count = goals->ends[GOAL_ACKED].count = 0; /* I2 */
-    repl_commit__advance_sent(shard);
+    if (goals->ends[GOAL_SENT].count != 0 ||
+        history->merged_round != atomic_load_explicit(&goals->reached[GOAL_SENT], memory_order_relaxed))
+        repl_commit__advance_sent(shard);
     if (!goals->duties.is_leading)
         set_acking_replicas(server, INT_MAX); /* keeps a replica's reads on the fast path */
     else if (is_overdue(shard))
