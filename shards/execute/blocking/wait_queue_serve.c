@@ -240,10 +240,16 @@ static struct link *next_entry(const struct link *node) {
     return INJECTED(LAST_FIRST) ? node->prev : node->next;
 }
 
-/* True if the order in which the key and others are served matters. A key that has gone causes only errors. */
+/* True if the order in which the key and others are served matters. A key that has gone or has another type causes only
+ * errors, and no serving transaction may be coming for it. */
 static bool depends_on_order(const struct shard *shard, const struct wait_queue_key *key) {
-    return value_of(shard, key) != NULL &&
-           (key->shared_count != 0 || wake_index_is_target(shard->server, key->hash));
+    const struct entry *e = value_of(shard, key);
+    if (e == NULL)
+        return false;
+    LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link)
+        if (entry_type(e) == entry->part->client->value_type)
+            return key->shared_count != 0 || wake_index_is_target(shard->server, key->hash);
+    return false;
 }
 
 /* In Redis a retried client blocks anew, and so goes to the end of all its queues. That keeps the order of the ready
