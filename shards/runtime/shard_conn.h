@@ -46,6 +46,7 @@ struct shard_conn_route {
     bool has_retracted;      /* one has been taken back for that */
     bool has_seen_ahead;     /* no command of the current one has to wait for the server */
     uint16_t later_kinds;    /* what was found in its later windows (prefetch.h) */
+    uint32_t searched_holds; /* client_pause_count_ended_holds at the last search */
     uint64_t searched_bytes; /* the input offset up to which that has been done */
     struct shard_conn_stretch stretch;
     uint64_t

@@ -435,6 +435,8 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
     audience_note_routed(shard, conn, r);
+    if (UNLIKELY(conn_is_before_wait_position(conn))) /* plan.sets_wait_position */
+        solo_note_late(conn, parsed);
     if (route_wait_holds_later(r))
         conn->wait_position = conn->order.next;
     else if (lock_wait_is_unordered(r))

@@ -9,7 +9,8 @@
  * A *long* command such as VADD keeps its place in a short pipeline, and so delays the replies to its shard's later
  * writes (lock_wait.h). Such a pipeline therefore waits for its connection's earlier commands, like a stretch.
  *
- *   I1  Input is searched once, however often its connection waits. The result is kept until more arrives.
+ *   I1  Input is searched once, however often its connection waits. The result is kept until more arrives, or a
+ *       transaction has held back the clients, which may change how commands are routed (txn_global.h).
  *   I2  A stretch that has been found stays as it is until it has begun, so a client that keeps sending gets on.
  *   I3  A stretch begins when all earlier commands of its connection have been answered.
  *   I4  It begins at an admitted command on data or channels. So a client that may use neither delays nobody. */
@@ -29,6 +30,7 @@
 #include "shards/frontend/route/route_stretch_txn.h"
 #include "shards/frontend/route/route_wait.h"
 #include "shards/frontend/route/solo.h"
+#include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate_request.h"
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/multi_batch.h"
@@ -99,7 +101,8 @@ static bool stretch_may_retry(const struct stretch_search *search, const struct 
     if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND)
         return txn_retry_is_possible(shard) &&
                ((command_has(command, TRAIT_KEY_PATTERNS) && request_finds_keys(command, p->argc, p->argv)) ||
-                linked_keys_find(shard, command, p->argc, p->argv) >= LINKED_REMOTE);
+                (command_has(command, TRAIT_FOLLOWS_LINKS) &&
+                 linked_keys_route(shard, command, p->argc, p->argv) >= LINKED_REMOTE));
     if (stretch_is_denied(search, p)) /* it must not be compiled, but the pipeline may log in before it */
         return true;
     if (!txn_retry_is_possible(shard))
@@ -280,6 +283,7 @@ static bool stretch_find(struct shard *shard, struct conn *conn, const struct co
     search.found.needs_only_wait = !search.is_divided;
     state->route.stretch = stretch_is_needed(&search) ? search.found : (struct shard_conn_stretch){};
     state->route.searched_bytes = conn->activity.net_in_bytes; /* I1 */
+    state->route.searched_holds = client_pause_count_ended_holds(shard);
     state->route.later_kinds = (uint16_t)reader.needs;
     state->route.looks_ahead |= search.has_any_wait && conn_is_in_short_pipeline(conn);
     pipeline_reader_deinit(&reader);
@@ -316,11 +320,13 @@ void route_stretch_note_intake_wait(struct shard *shard, struct conn *conn,
 }
 
 /* True if the input has not been looked through, and may be. */
-static bool stretch_is_unknown(const struct conn *conn) {
+static bool stretch_is_unknown(const struct shard *shard, const struct conn *conn) {
     const struct shard_conn *state = shard_conn_of(conn);
     const struct conn_window *window = &conn->host->window;
-    return window->pipeline->is_short && state->route.searched_bytes != conn->activity.net_in_bytes &&
-           state->route.stretch.last_offset == 0 && state->solo == NULL && /* I2 */
+    bool is_searched = state->route.searched_bytes == conn->activity.net_in_bytes &&
+                       state->route.searched_holds == client_pause_count_ended_holds(shard); /* I1 */
+    return window->pipeline->is_short && !is_searched && state->route.stretch.last_offset == 0 &&
+           state->solo == NULL && /* I2 */
            (window->count > 1 || window->pipeline->unparsed.len != 0 || conn_is_in_short_pipeline(conn));
 }
 
@@ -345,7 +351,7 @@ ATTR_NOINLINE static unsigned stretch_check_window(struct shard *shard, struct c
     bool may_wait_ahead = !route->has_seen_ahead && script_wait_is_possible(shard);
     bool has_run_here = conn_is_in_short_pipeline(conn) && route->iteration != shard->iteration &&
                         conn->is_authenticated; /* I4 */
-    if ((stretch_is_unknown(conn) && stretch_find(shard, conn, window->requests, has_run_here)) ||
+    if ((stretch_is_unknown(shard, conn) && stretch_find(shard, conn, window->requests, has_run_here)) ||
         may_wait_ahead)
         stretch_try_retract(shard, conn);
     if (route->stretch.first_offset == STRETCH_BEGUN_OFFSET)
@@ -494,10 +500,10 @@ bool route_stretch_refuses(const struct conn *conn, const struct conn_request *p
 
 /* For a window of simple commands on the slow path: true if it must be looked through nevertheless. */
 static bool stretch_must_be_found(struct shard *shard, const struct conn *conn) {
-    if (conn->host->window.pipeline->unparsed.len != 0 && stretch_is_unknown(conn) &&
+    if (conn->host->window.pipeline->unparsed.len != 0 && stretch_is_unknown(shard, conn) &&
         (!stretch_may_retract(shard, conn) || event_topics_matter(shard)))
         return true;
-    return UNLIKELY(memory_limits_is_any_set(shard)) && stretch_is_unknown(conn) &&
+    return UNLIKELY(memory_limits_is_any_set(shard)) && stretch_is_unknown(shard, conn) &&
            !eviction_has_headroom(memory_limits_of(shard, multi_db(conn)), 0);
 }
 

@@ -323,6 +323,12 @@ bool solo_postpone(const struct shard *shard, struct conn *conn) {
     return true;
 }
 
+void solo_note_late(struct conn *conn, const struct conn_request *parsed) {
+    struct solo *solo = shard_conn_of(conn)->solo;
+    if (solo != NULL && conn_input_offset_after(conn, parsed) == solo->stretch.last_offset)
+        solo->stretch.is_last_late = true;
+}
+
 /* A round takes all subscriptions, so that it does not divide a pipeline of them. */
 bool solo_exempts(const struct shard *shard, const struct conn *conn, const struct conn_request *parsed) {
     return solo_includes(conn, parsed) || event_topics_may_change(shard, conn, parsed) ||

@@ -52,6 +52,9 @@ bool solo_includes(const struct conn *conn, const struct conn_request *parsed);
 /* For such a command: returns true after suspending the connection, if the solo has not been granted yet. */
 bool solo_postpone(const struct shard *shard, struct conn *conn);
 
+/* Call when routing has shown that a command may take a later place. What runs before it in a solo can cause that. */
+void solo_note_late(struct conn *conn, const struct conn_request *parsed);
+
 /* True if the gate need not hold this command of the current window for a solo. */
 bool solo_exempts(const struct shard *shard, const struct conn *conn, const struct conn_request *parsed);
 

@@ -66,10 +66,15 @@ void client_pause_release(struct shard *shard) {
     must(shard->gate->hold_count > 0);
     dcheck(shard->gate->word & GATE_BIT(GATE_HOLD)); /* I1 */
     gate_cause_set(shard->server, GATE_CAUSE_TRANSACTION, false);
+    shard->gate->ended_holds++;
     if (--shard->gate->hold_count != 0)
         return;
     gate__set_local(shard->gate, GATE_HOLD, false); /* I1 */
     client_pause_recheck_retries(shard);            /* wakes the shard, also for client_pause_resume_held */
+}
+
+uint32_t client_pause_count_ended_holds(const struct shard *shard) {
+    return shard->gate->ended_holds;
 }
 
 void client_pause_set_solo(struct shard *shard, enum client_pause_solo solo) {

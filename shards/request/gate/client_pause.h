@@ -36,6 +36,9 @@ int64_t client_pause_until_ms(const struct shard *shard);
 void client_pause_hold(struct shard *shard);
 void client_pause_release(struct shard *shard);
 
+/* The calls of client_pause_release so far. The count wraps around. */
+uint32_t client_pause_count_ended_holds(const struct shard *shard);
+
 enum client_pause_solo {
     CLIENT_PAUSE_NO_SOLO,
     CLIENT_PAUSE_SOLO_ASKED,   /* new commands on data wait, except those of the solo (route/solo.h) */

@@ -41,6 +41,7 @@ struct gate {
     int64_t pause_until_ms; /* the end of CLIENT PAUSE, on the monotonic clock; 0: no pause */
     bool (*is_moving)(const struct shard *shard, struct bytes key); /* see gate_pause_keys */
     bool has_aof;                                                   /* see gate_set_has_aof */
+    uint32_t ended_holds;                                           /* see client_pause_count_ended_holds */
     bool is_solo_granted;                                           /* see client_pause_set_solo */
     bool delays_solos;                                              /* see client_pause_try_delay_solos */
     bool has_retries_due;                                           /* see client_pause_recheck_retries */

@@ -6,11 +6,10 @@
  *   I1  Every linked key is marked, also while it is lent or saved in an undo log.
  *   I2  `fresh` marks each linked key that the shard's scan has passed, or that has been stored or linked since the
  *       scan began. So it can replace the marks at the end of the scan, if all keys are in their tables.
- *   I3  While a command that relies on the marks is in flight, is_relied_on is set.
+ *   I3  While a command that relies on the marks is in flight, RELIED_ON is set.
  *
- * A coordinator that routes a command sets is_relied_on and then reads script_count. One that routes a script raises
- * script_count and then reads is_relied_on. So at least one sees the other: the command assumes a mark, or the script
- * drains first.
+ * That bit shares a word with the count of the scripts that may link keys, which rises only while the bit is clear. So
+ * either the command assumes a mark, or the script drains first.
  *
  * Relaxed accesses suffice for the marks: a coordinator that must see a mark has received a message from the shard that
  * set it. A word is written only if it changes.
@@ -36,6 +35,8 @@ enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 14, SCAN_KEY
 /* The bits of a mark: the key is linked, and one of the keys that it is linked to has another owner. */
 enum { MARK_LINKED = 1, MARK_REMOTE = 2 };
 
+enum { RELIED_ON = 1, ONE_SCRIPT = 2 }; /* linked_keys.users */
+
 struct marks {
     atomic_uint_fast64_t words[WORDS];
     atomic_uint_fast64_t fresh[WORDS]; /* I2; atomic because any thread may load a shard's keys */
@@ -48,8 +49,7 @@ struct marks {
 struct linked_keys {
     alignas(CACHE_LINE_BYTES) _Atomic(struct marks *) marks[SHARDS_MAX];
     atomic_bool has_had_links;
-    atomic_bool is_relied_on; /* I3 */
-    atomic_uint script_count; /* scripts between linked_keys_begin_script and linked_keys_end_script */
+    atomic_uint users; /* I3, and the scripts between linked_keys_begin_script and linked_keys_end_script */
 };
 
 struct place {
@@ -199,32 +199,30 @@ void linked_keys_note_replaced(struct shard *shard, int db) {
 
 bool linked_keys_begin_script(struct server *server) {
     struct linked_keys *table = get_table(server);
-    if (atomic_load(&table->is_relied_on))
-        return false;
-    atomic_fetch_add(&table->script_count, 1);
-    if (!atomic_load(&table->is_relied_on))
-        return true;
-    linked_keys_end_script(server);
+    for (unsigned users = atomic_load(&table->users); !(users & RELIED_ON);)
+        if (atomic_compare_exchange_weak(&table->users, &users, users + ONE_SCRIPT))
+            return true;
     return false;
 }
 
 void linked_keys_end_script(struct server *server) {
-    atomic_fetch_sub(&get_table(server)->script_count, 1);
+    atomic_fetch_sub(&get_table(server)->users, ONE_SCRIPT);
 }
 
 bool linked_keys_rely(const struct shard *shard) {
     if (config_cluster(shard->engine.config)->cluster_enabled || shard->server->shard_count == 1)
         return true;
     struct linked_keys *table = get_table(shard->server);
-    if (!atomic_load(&table->is_relied_on))
-        atomic_store(&table->is_relied_on, true); /* I3 */
-    return atomic_load(&table->script_count) == 0;
+    unsigned users = atomic_load(&table->users);
+    if (!(users & RELIED_ON))
+        users = atomic_fetch_or(&table->users, RELIED_ON); /* I3 */
+    return users < ONE_SCRIPT;
 }
 
 void linked_keys_note_drain(const struct server *server) {
     struct linked_keys *table = atomic_load(&server->linked_keys);
     if (table != NULL)
-        atomic_store(&table->is_relied_on, false); /* I3 */
+        atomic_fetch_and(&table->users, ~(unsigned)RELIED_ON); /* I3 */
 }
 
 /* ---- finding ---- */

@@ -58,7 +58,7 @@ bool linked_keys_begin_script(struct server *server) ATTR_MUST_USE;
 void linked_keys_end_script(struct server *server);
 
 /* Call before routing a command by the marks that exist now. Returns false if a script may link more keys before the
- * command runs. */
+ * command runs. Once true, the result stays so until the next drain. */
 bool linked_keys_rely(const struct shard *shard) ATTR_MUST_USE;
 
 /* False if no keys have been linked, and the configuration links none by default. */
@@ -76,8 +76,8 @@ static inline enum linked linked_keys_find(const struct shard *shard, const stru
                : LINKED_NONE;
 }
 
-/* Like linked_keys_find, for a command with TRAIT_FOLLOWS_LINKS that is being routed. The result stays true until the
- * command has run. */
+/* Like linked_keys_find, for a command with TRAIT_FOLLOWS_LINKS that will be routed before the next drain. The result
+ * stays true until the command has run. */
 static inline enum linked linked_keys_route(const struct shard *shard, const struct command *command,
                                             int argc, const struct bytes *argv) {
     return linked_keys__find(shard, command, argc, argv, true);

@@ -27,6 +27,7 @@ redis.register_function('number', function() calls = calls + 1 return calls end)
 KEY, OTHER, LIST = (keys_of(shard, SHARDS)[0] for shard in (1, 2, 3))
 VECTORS = keys_of(2, SHARDS, 2)[1]
 INCR = ("INCR", KEY)
+NUMBER = ("FCALL", "number", 0)
 PUBLISH = ("FCALL", "call", 0, "PUBLISH", "channel", "message")
 TRANSACTIONS = {
     "function": [("FCALL", "call", 1, KEY, "GET", KEY)],
@@ -149,6 +150,33 @@ def test_no_client_gets_in_at_a_command_on_a_vector_set(new_server):
         first, reply, last = race(server, client, neighbour, [INCR, command, INCR])
         assert last == first + 1 and reply in (1, [b"a"]), command
     assert counts(client) == (0, 0)
+
+
+def test_a_solo_waits_for_a_last_command_that_its_own_function_has_delayed(new_server):
+    """A function that stops all shards may link time series, so a RENAME behind it must drain."""
+    server, client, neighbour = start(new_server)
+    client.pipeline(("FUNCTION", "LOAD", COUNTING_LIBRARY), NUMBER)
+    with suspended(server):
+        client.send_raw(encode(*INCR) + encode(*NUMBER) * 2 + encode("RENAME", KEY, OTHER))
+        neighbour.send_raw(encode("GET", KEY) + encode("SCAN", 0) + encode("GET", KEY))
+    assert [client.reply() for _ in range(4)] == [1, 2, 3, "OK"]
+    assert [neighbour.reply() for _ in range(3)][::2] == [None, None]
+
+
+@pytest.mark.parametrize("is_held", [False, True], ids=["at once", "after a drain"])
+@pytest.mark.parametrize("command", [("RENAME", LIST, LIST), ("TS.ADD", OTHER, 1, 1), ("EVAL", "return redis.call('RENAME', KEYS[1], KEYS[1])", 1, LIST)],
+                         ids=lambda command: command[0])
+def test_no_client_gets_in_behind_a_function_that_may_link_keys(new_server, command, is_held):
+    server, client, neighbour = start(new_server, stall.ARGS)
+    callers = [client_on(server, 0) for _ in range(2)]
+    client.pipeline(("FUNCTION", "LOAD", COUNTING_LIBRARY), NUMBER, command, *([] if is_held else [NUMBER]))
+    client("DEL", OTHER)
+    with stall.stalled(server, 3):
+        for sender, commands in (callers[0], [NUMBER]), (callers[1], [NUMBER]), (client, [INCR, command, INCR]), (neighbour, [INCR]):
+            sender.send_raw(b"".join(encode(*words) for words in commands))
+            stall.wait_until_idle(server)
+    first, reply, last = (client.reply() for _ in range(3))
+    assert last == first + 1 and reply in ("OK", 1)
 
 
 def test_an_exec_that_only_checks_its_watches_is_held_by_a_solo(new_server):
