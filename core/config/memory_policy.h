@@ -5,7 +5,7 @@
  *
  *   margin    Eviction, compression and spilling run beside the commands. Beyond the margin, writes wait for them.
  *   overrun   A full server still runs some work that adds memory. Beyond the overrun, it begins only what drains it.
- *   ceiling   Work that has begun runs to its end. What would pass the ceiling changes nothing.
+ *   ceiling   Work that has begun runs to its end. What would pass the ceiling is stopped, and undone if possible.
  *
  * Replies, a running script's Lua values and the old values of a snapshot are not in the sum below. Each has its own
  * directive, and the default for snapshots follows the memory that the container has free. Nor are large values that

@@ -140,6 +140,15 @@ static struct keyspace *take_db(struct engine *e, int db) {
     return e->snapshot != NULL && engine_snapshot_retain(e->snapshot, ks) ? NULL : ks;
 }
 
+struct keyspace *engine_exchange_db(struct engine *e, int db, struct keyspace *ks) {
+    dcheck(!e->may_have_stubs && e->indexes.count == 0 && e->snapshot == NULL);
+    struct keyspace *old = take_db(e, db);
+    if (ks != NULL)
+        engine_set_db(e, db, ks);
+    notify_db_replaced(e, db);
+    return old;
+}
+
 void engine_free_empty_dbs(struct engine *e) {
     for (int db; (db = keyspace_pop_emptied(&e->databases->unlimited)) >= 0 ||
                  (db = keyspace_pop_emptied(&e->databases->limited)) >= 0;) {

@@ -166,6 +166,9 @@ struct engine_ops {
     void (*on_changed)(void *ctx, int db, struct bytes key, uint64_t hash, bool is_implicit);
     /* A database was flushed or swapped. May be NULL. */
     void (*on_db_replaced)(void *ctx, int db);
+    /* For a command with x->undo: empties a database and keeps its keys for a rollback, or, if `other_db` differs,
+     * records that the two are swapped. */
+    void (*save_db)(struct exec *x, int db, int other_db);
     /* FLUSHALL has emptied this shard. The callback may take over the reply by setting x->is_deferred. May be NULL. */
     void (*on_flushed)(void *ctx, struct exec *x);
     /* True if the running SCAN or flush covers this shard only, and not the whole server. May be NULL. */
@@ -382,6 +385,10 @@ void engine_flush_dbs(struct engine *e, int first, int last);
 /* Frees the keyspaces that have lost their last key. No command or loader may hold a pointer to one. Database 0 keeps
  * its keyspace, which a slot import may have sized in advance. */
 void engine_free_empty_dbs(struct engine *e);
+
+/* Replaces a database's keyspace by a detached one, and gives the old one. Either may be NULL. Only for an engine
+ * without stubs, indexes and a snapshot. Calls on_db_replaced. */
+struct keyspace *engine_exchange_db(struct engine *e, int db, struct keyspace *ks) ATTR_MUST_USE;
 
 /* Takes a detached keyspace and queues it for lazy free. */
 void engine_discard(struct engine *e, struct keyspace *ks);

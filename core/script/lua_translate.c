@@ -224,7 +224,7 @@ static void parse_table(struct parser *p) {
 static void parse_function(struct parser *p, bool is_method, int line) {
     struct function_state function = {.outer = p->function, .first_local = p->locals.count, .line = line};
     p->function = &function;
-    size_t adding_calls = p->proof->adding_calls;
+    p->proof->multiplies = true;
     expect(p, "(");
     if (is_method)
         local_add(p, BYTES_LIT("self"), NULL);
@@ -248,7 +248,6 @@ static void parse_function(struct parser *p, bool is_method, int line) {
     }
     locals_end(p, function.first_local);
     p->function = function.outer;
-    script_keys_repeat(p->proof, adding_calls);
 }
 
 static bool is_at_arguments(const struct parser *p) {
@@ -454,6 +453,7 @@ static void parse_block(struct parser *p) {
 static void parse_loop_body(struct parser *p, const char *keyword, int line) {
     expect(p, "do");
     p->function->loop_depth++;
+    p->proof->multiplies = true;
     parse_block(p);
     p->function->loop_depth--;
     expect_closing(p, "end", keyword, line);
@@ -471,10 +471,8 @@ static void parse_if(struct parser *p, int line) {
 }
 
 static void parse_while(struct parser *p, int line) {
-    size_t adding_calls = p->proof->adding_calls;
     parse_expression(p);
     parse_loop_body(p, "while", line);
-    script_keys_repeat(p->proof, adding_calls);
 }
 
 static void parse_do(struct parser *p, int line) {
@@ -554,7 +552,6 @@ static void parse_numeric_for(struct parser *p, int line) {
 }
 
 static void parse_for(struct parser *p, int line) {
-    size_t adding_calls = p->proof->adding_calls;
     enum { HIDDEN_LOCALS = 3 }; /* the state of the loop, which counts towards LOCALS_MAX */
     size_t first = p->locals.count;
     for (int i = 0; i < HIDDEN_LOCALS; i++)
@@ -563,19 +560,17 @@ static void parse_for(struct parser *p, int line) {
         parse_numeric_for(p, line);
     else
         parse_generic_for(p, line);
-    script_keys_repeat(p->proof, adding_calls);
     locals_end(p, first);
 }
 
 static void parse_repeat(struct parser *p, int line) {
-    size_t adding_calls = p->proof->adding_calls;
     size_t first = p->locals.count;
     p->function->loop_depth++;
+    p->proof->multiplies = true;
     parse_statements(p);
     p->function->loop_depth--;
     expect_closing(p, "until", "repeat", line);
     parse_expression(p);
-    script_keys_repeat(p->proof, adding_calls);
     locals_end(p, first);
 }
 

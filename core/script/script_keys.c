@@ -7,9 +7,7 @@
  *   KEYS[...]  #KEYS  unpack(KEYS, ...)  for _, key in ipairs(KEYS)      KEYS is read, and does not escape
  *   redis.log  redis.sha1hex  ...                                        no command runs
  *   cjson.encode  cjson.decode  ...                                      no setting changes
- *   redis.call(...)  redis.pcall(...)                                    the call is visible
- *
- * A proof also needs each call to name its command, and to have a key wherever the command may take one.
+ *   redis.call("name", ...)  redis.pcall("name", ...)                    with a key wherever the command may take one
  *
  *   I1  Each expression of a harmful kind stands for one doubt. No variable, field or operator keeps such a kind, so
  *       any use that is not listed here leaves its doubt.
@@ -27,7 +25,7 @@
 #include "core/command/command_names.h"
 #include "core/script/lua_translate.h"
 
-enum { KEY_BITS = 64, ADDING_CALLS_MAX = 16 };
+enum { KEY_BITS = 64 };
 
 struct known_name {
     const char *name;
@@ -125,25 +123,21 @@ static bool is_plain_literal(struct script_value value) {
     return value.kind == SCRIPT_VALUE_STRING;
 }
 
-/* The command that the arguments of redis.call name, or NULL if that is not known. */
-static const struct command *call_find_command(const struct script_keys *proof,
-                                               const struct script_values *arguments) {
+/* True if the arguments of redis.call name a known command and have a key from KEYS at each of its key positions. A
+ * container command such as OBJECT has no key specifications itself, so it passes only with a literal subcommand. */
+static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments) {
     if (!is_plain_literal(arguments->first[0]))
-        return NULL;
+        return false;
     struct bytes words[2] = {arguments->first[0].text, arguments->first[1].text};
     const struct command *command =
         command_names_find(proof->names, is_plain_literal(arguments->first[1]) ? 2 : 1, words);
-    return command != NULL && command_is_container(command) ? NULL : command;
-}
-
-/* True if the arguments of redis.call name a known command and have a key from KEYS at each of its key positions. */
-static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments) {
-    const struct command *command = call_find_command(proof, arguments);
-    proof->adding_calls += command == NULL || (command->flags & (CMD_DENYOOM | CMD_GROWS));
-    if (command == NULL || !command_is_plain(command))
+    if (!command || !command_is_plain(command))
         return false;
     proof->follows_links |= command_has(command, TRAIT_FOLLOWS_LINKS);
-    proof->multiplies |= (command->flags & CMD_AMPLIFIES) != 0;
+    bool adds = command->flags & (CMD_DENYOOM | CMD_GROWS);
+    proof->adds |= adds;
+    proof->multiplies |= (command->flags & CMD_AMPLIFIES) || (adds && proof->has_effects);
+    proof->has_effects |= (command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)) != 0;
     for (int i = 0; i < command->keyspec_count; i++) {
         const struct command_keyspec *spec = &command->keys[i];
         for (size_t at = (size_t)spec->first; spec->last < 0 || at <= (size_t)spec->last;
@@ -194,8 +188,7 @@ struct script_value script_keys_call(struct script_keys *proof, struct script_va
     struct script_value results = {.is_list = true};
     bool reads_keys = arguments->first[0].kind == SCRIPT_VALUE_KEYS;
     if (function.kind == SCRIPT_VALUE_CALL) {
-        proof->doubts--;
-        proof->has_other_keys |= !call_is_declared(proof, arguments);
+        proof->doubts -= call_is_declared(proof, arguments);
     } else if (function.kind == SCRIPT_VALUE_UNPACK && reads_keys) {
         proof->doubts--;
         results.kind = SCRIPT_VALUE_KEY;
@@ -203,11 +196,6 @@ struct script_value script_keys_call(struct script_keys *proof, struct script_va
         results.kind = SCRIPT_VALUE_KEYS_ITERATOR; /* the results include the table */
     }
     return results;
-}
-
-void script_keys_repeat(struct script_keys *proof, size_t adding_calls) {
-    proof->multiplies = true;
-    proof->repeats_adding |= proof->adding_calls != adding_calls;
 }
 
 void script_keys_member(struct script_keys *proof, struct bytes name) {
@@ -223,15 +211,11 @@ void script_keys_assign(struct script_keys *proof, struct script_value target) {
 }
 
 enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
-                                    enum script_growth *growth_out) {
+                                    bool *adds_little_out) {
     struct script_keys proof = {.names = names};
-    bool is_visible = lua_translate_parse(text, &proof) && proof.doubts == 0;
-    bool holds = is_visible && !proof.has_other_keys;
-    bool adds_little = holds && proof.adding_calls <= (proof.multiplies ? 0 : ADDING_CALLS_MAX);
-    if (growth_out != NULL)
-        *growth_out = adds_little                           ? SCRIPT_GROWTH_LITTLE
-                      : is_visible && !proof.repeats_adding ? SCRIPT_GROWTH_FINITE
-                                                            : SCRIPT_GROWTH_ENDLESS;
+    bool holds = lua_translate_parse(text, &proof) && proof.doubts == 0;
+    if (adds_little_out != NULL)
+        *adds_little_out = holds && !(proof.adds && proof.multiplies);
     if (!holds)
         return SCRIPT_PROOF_NONE;
     return proof.follows_links ? SCRIPT_PROOF_WITHOUT_LINKS : SCRIPT_PROOF_FULL;

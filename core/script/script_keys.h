@@ -21,18 +21,13 @@ enum script_proof {
     SCRIPT_PROOF_FULL,
 };
 
-/* How much data a script can add. */
-enum script_growth {
-    SCRIPT_GROWTH_ENDLESS, /* it may call a command that adds data in a loop or function, or nothing is known */
-    SCRIPT_GROWTH_FINITE,
-    /* It has a proof, and either calls no command that adds data, or stores only a few values: it has no loop,
-     * function, string.rep or command with CMD_AMPLIFIES. */
-    SCRIPT_GROWTH_LITTLE,
-};
-
-/* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL. `growth_out` may be NULL. */
+/* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL.
+ *
+ * A script *adds little* if it has a proof, and either calls no command that adds data, or stores only the arguments of
+ * its first write: it has no loop, function, string.rep or command with CMD_AMPLIFIES, and adds nothing after a write
+ * or message. Their size is therefore known before it has changed anything. `adds_little_out` may be NULL. */
 enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
-                                    enum script_growth *growth_out);
+                                    bool *adds_little_out);
 
 /* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */
 
@@ -67,12 +62,11 @@ struct script_values {
 /* A proof in progress. */
 struct script_keys {
     const struct command_names *names;
-    size_t doubts;       /* uses not yet shown to be harmless; the proof holds if none is left at the end */
-    bool follows_links;  /* the script calls a command that also accesses linked keys */
-    bool has_other_keys; /* a call may use more than the declared keys */
-    size_t adding_calls; /* of commands that may add data */
-    bool repeats_adding; /* one of those is in a loop or function */
-    bool multiplies;     /* it has one of the constructs that keep it from adding little */
+    size_t doubts;      /* uses not yet shown to be harmless; the proof holds if none is left at the end */
+    bool follows_links; /* the script calls a command that also accesses linked keys */
+    bool adds;          /* it calls a command that adds data */
+    bool has_effects;   /* it has called one that writes or publishes */
+    bool multiplies;    /* it has one of the constructs that keep it from adding little */
 };
 
 void script_keys_append(struct script_values *values, struct script_value value);
@@ -89,9 +83,6 @@ struct script_value script_keys_field(struct script_keys *proof, struct script_v
 struct script_value script_keys_index(struct script_keys *proof, struct script_value table);
 struct script_value script_keys_call(struct script_keys *proof, struct script_value function,
                                      const struct script_values *arguments);
-
-/* Reports the end of a loop or function, at whose start `adding_calls` had the given value. */
-void script_keys_repeat(struct script_keys *proof, size_t adding_calls);
 
 /* Reports the name of a field or method. */
 void script_keys_member(struct script_keys *proof, struct bytes name);

@@ -75,10 +75,12 @@ static void flush_keys(struct exec *x, int first, int last, struct bytes word) {
     for (int db = first; db <= last; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
         changes += ks == NULL ? 0 : keyspace_count(ks);
-        if (is_shard_only) /* the other shards' values still need the dictionaries */
+        if (x->undo != NULL)
+            engine->ops.save_db(x, db, db);
+        else if (is_shard_only) /* the other shards' values still need the dictionaries */
             engine_drop_db(engine, db);
     }
-    if (!is_shard_only)
+    if (x->undo == NULL && !is_shard_only)
         engine_flush_dbs(engine, first, last);
     effect_put_global(x, 1, &word);
     engine->stats.dirty = changes;
@@ -138,6 +140,8 @@ void cmd_swapdb(struct exec *x) {
     if (!read_index(x, 1, "invalid first DB index", &a) || !read_index(x, 2, "invalid second DB index", &b) ||
         !cmd_db_exists(x, a) || !cmd_db_exists(x, b))
         return;
+    if (x->undo != NULL && a != b)
+        x->engine->ops.save_db(x, (int)a, (int)b);
     engine_swap_dbs(x->engine, (int)a, (int)b);
     effect_put_global(x, 3, (struct bytes[]){BYTES_LIT("SWAPDB"), x->argv[1], x->argv[2]});
     resp_ok(x->out);

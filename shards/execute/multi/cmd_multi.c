@@ -199,7 +199,6 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         size_t before = x->out->buf->len;
         effect_log_set_step(shard, (uint16_t)MIN_OF(item->position, UINT16_MAX));
         uint32_t user_before = x->conn ? x->conn->acl_user_id : 0;
-        memory.may_run_away = i < batch->runaway_end;
         x->engine->work.may_stop_later = i + 1 < stoppable_end;
         is_last_denied = exec_skips(x, call.command, i < stoppable_end) ||
                          (UNLIKELY(request.user) && !exec_is_allowed(x, &call));

@@ -280,7 +280,8 @@ static void nested_run_here(struct shard *shard, const struct call *call, struct
 /* Like nested_run_here, for a write or a message of a checked request (nested_memory.h). */
 ATTR_NOINLINE static void nested_run_checked(struct shard *shard, struct call *call, struct request *r) {
     bool is_refused = false; /* the reply cannot tell, because it may be dropped over the output limit */
-    nested_memory_before(shard, r->command, r->db);
+    if (!nested_memory_before(shard, r->command, r->db))
+        return;
     call->is_oom_out = &is_refused;
     nested_run_here(shard, call, r);
     call->is_oom_out = NULL;

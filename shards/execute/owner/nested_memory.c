@@ -7,7 +7,6 @@
  *   I1  A request that has been stopped runs no further command.
  *   I2  A guard begins before the request's first effect or message, and never after a release. A rollback can
  *       therefore discard all effects on lent keys.
- *   I3  A request is stopped only while all its writes can be undone.
  *
  * A full server runs a script that has the flag allow-oom, or whose first write is a deletion. Such a script is always
  * checked, so a series of them ends at the ceiling too. Scripts that free as much as they add run even above it. An
@@ -15,8 +14,10 @@
 #include "shards/execute/owner/nested_memory.h"
 
 #include "core/base/min_max.h"
+#include "core/config/memory_policy.h"
 #include "shards/execute/owner/keys.h"
 #include "shards/execute/owner/txn_retry.h"
+#include "shards/request/inflight/port_request.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/held_usage.h"
 #include "shards/storage/memory/memory_limits.h"
@@ -47,7 +48,6 @@ static bool nested_may_keep(struct shard *shard) {
 
 static void nested_release(struct shard *shard) {
     struct nested_memory *memory = shard->run->nested_memory;
-    dcheck(!memory->may_run_away);
     if (!nested_may_keep(shard))
         return;
     if (undo_is_attempt(shard->run->undo)) {
@@ -55,7 +55,23 @@ static void nested_release(struct shard *shard) {
         return;
     }
     nested_end_guard(memory);
-    memory->mode = NESTED_MEMORY_UNCHECKED; /* I3 */
+    memory->is_released = true;
+}
+
+/* True for a flush or swap that a guard can undo. Cold stores, indexes, a snapshot and a replica's unapplied writes
+ * would not follow a rollback. Watchers and tracking clients are told at once, which is safe if the keys return. */
+static bool nested_can_restore_dbs(const struct shard *shard, const struct command *command) {
+    if (!command_has(command, TRAIT_FLUSHES) && strcmp(command->name, "swapdb") != 0)
+        return false;
+    if (shard->run->nested_memory->must_not_grow || shard->engine.is_replica ||
+        port_request_is_running(shard))
+        return false;
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        const struct engine *engine = &shard->server->shards[i]->engine;
+        if (engine->may_have_stubs || engine->indexes.count != 0 || engine->snapshot != NULL)
+            return false;
+    }
+    return true;
 }
 
 /* True if a rollback undoes all that the command does. */
@@ -73,8 +89,8 @@ static bool nested_can_undo(const struct command *command) {
     return false;
 }
 
-/* For any other command: true if the keys cannot be restored after it. FLUSHALL changes them, and SAVE lets the writes
- * so far escape. Before the first write, FUNCTION LOAD does neither. */
+/* For any other command: true if the keys cannot be restored after it. FT.CREATE has an effect, and SAVE lets the
+ * writes so far escape. Before the first write, FUNCTION LOAD does neither. */
 static bool nested_needs_release(const struct nested_memory *memory, const struct command *command) {
     return memory->has_guard || (nested_memory_covers(command) && command->scope != SCOPE_NODE);
 }
@@ -83,18 +99,14 @@ struct undo *nested_memory_guard(struct shard *shard, const struct command *comm
     struct nested_memory *memory = shard->run->nested_memory;
     if (command->group == GROUP_SCRIPTING && command->scope == SCOPE_LEND)
         return NULL; /* the script's own calls come here */
-    if (nested_can_undo(command)) {
-        if (!memory->has_guard && nested_memory_covers(command)) { /* I2 */
+    bool can_undo = nested_can_undo(command);
+    memory->has_lasting_change |= !can_undo;
+    if (can_undo || nested_can_restore_dbs(shard, command)) {
+        if (!memory->has_guard && !memory->is_released && nested_memory_covers(command)) { /* I2 */
             txn_retry_begin_guard(&memory->guard, memory->x);
             memory->has_guard = true;
         }
-    } else if (!nested_needs_release(memory, command)) {
-        memory->has_lasting_change = true;
-    } else if (memory->may_run_away) {
-        nested_memory_stop(
-            shard, "ERR under a memory limit, a command that cannot be undone, such as FLUSHDB, must not "
-                   "run in or before a function, or a script that may add data in a loop");
-    } else {
+    } else if (nested_needs_release(memory, command)) {
         nested_release(shard);
     }
     return memory->has_guard ? &memory->guard : NULL;
@@ -102,7 +114,6 @@ struct undo *nested_memory_guard(struct shard *shard, const struct command *comm
 
 void nested_memory_stop(struct shard *shard, const char *cause) {
     struct nested_memory *memory = shard->run->nested_memory;
-    dcheck(memory->mode == NESTED_MEMORY_CHECKED); /* I3 */
     if (shard->run->undo != NULL)
         undo_fail(shard->run->undo, UNDO_NEEDS_ROOM);
     if (undo_is_attempt(shard->run->undo))
@@ -137,11 +148,14 @@ void nested_memory_begin(struct nested_memory *memory, struct exec *x, enum nest
 }
 
 ATTR_COLD static void nested_reply_stopped(const struct nested_memory *memory, struct exec *x) {
-    bool is_discarded = x->command->scope == SCOPE_MULTI;
+    bool is_discarded = x->command->scope == SCOPE_MULTI && !memory->is_released;
     resp_undo(x->out, memory->reply_bytes);
     x->out->errors = x->out->dropped_bytes = 0;
     resp_errorf(x->out, "%s%s. %s.", is_discarded ? "EXECABORT Transaction discarded because of: " : "",
-                memory->cause, memory->has_lasting_change ? "No key was changed" : "Nothing was changed");
+                memory->cause,
+                memory->is_released          ? "Its earlier writes cannot be undone, and stay"
+                : memory->has_lasting_change ? "No key was changed"
+                                             : "Nothing was changed");
 }
 
 void nested_memory_end(struct nested_memory *memory, struct exec *x) {
@@ -182,15 +196,25 @@ void nested_memory_exclude(struct shard *shard, int64_t bytes) {
 
 /* ---- the room ---- */
 
-/* The cold values that a guarded request has promoted. They return to their store, so they take none of its room. */
+/* The cold values that the request has promoted. They return to their store, so they take none of its room. */
 static uint64_t nested_promoted_bytes(const struct shard *shard) {
     const struct nested_memory *memory = shard->run->nested_memory;
+    if (memory->is_released)
+        return keys_promoted_bytes_max(shard);
     return memory->has_guard ? MIN_OF(memory->guard.cold_bytes, keys_promoted_bytes_max(shard)) : 0;
 }
 
-/* What the request may add to a limit beyond the room of one command. */
+/* Nor do the flushed keys that its guard keeps, because nested_review releases it if they are in the way. */
+static uint64_t nested_flushed_bytes(const struct shard *shard) {
+    const struct nested_memory *memory = shard->run->nested_memory;
+    return memory->has_guard ? memory->guard.flushed_bytes : 0;
+}
+
+/* What the request may add to a limit beyond the room of one command. A database does not count flushed keys. */
 static uint64_t nested_raise_bytes(const struct shard *shard, int db) {
-    return memory_limits_raise_to_ceiling(memory_limits_of(shard, db)) + nested_promoted_bytes(shard);
+    const struct eviction *limit = memory_limits_of(shard, db);
+    return memory_limits_raise_to_ceiling(limit) + nested_promoted_bytes(shard) +
+           (eviction_is_of_server(limit) ? nested_flushed_bytes(shard) : 0);
 }
 
 static int64_t nested_total_room_bytes(struct shard *shard, int db) {
@@ -202,7 +226,7 @@ static int64_t nested_total_room_bytes(struct shard *shard, int db) {
 static int64_t nested_own_room_bytes(const struct shard *shard, int64_t used_bytes) {
     const struct nested_memory *memory = shard->run->nested_memory;
     return memory->growth.bytes_max - (used_bytes - memory->growth.start_bytes) +
-           (int64_t)nested_promoted_bytes(shard);
+           (int64_t)(nested_promoted_bytes(shard) + nested_flushed_bytes(shard));
 }
 
 /* The mode of the command that the shard runs. Only one that can amplify has more room than it has alone. */
@@ -257,7 +281,7 @@ static bool nested_adds(const struct command *command) {
     return command->flags & (CMD_DENYOOM | CMD_GROWS);
 }
 
-void nested_memory_before(struct shard *shard, const struct command *command, int db) {
+bool nested_memory_before(struct shard *shard, const struct command *command, int db) {
     struct nested_memory *memory = shard->run->nested_memory;
     struct nested_growth *growth = &memory->growth;
     struct eviction *limit = memory_limits_of(shard, db);
@@ -273,9 +297,13 @@ void nested_memory_before(struct shard *shard, const struct command *command, in
         growth->bytes_max = MIN_OF(growth->bytes_max, used - growth->start_bytes + room);
     }
     /* Below a review's step, only this stops a request. A cache is above its ceiling only for a moment. */
-    if (UNLIKELY(nested_own_room_bytes(shard, used) <= 0) && nested_adds(command) &&
-        eviction_is_full(limit) && nested_total_room_bytes(shard, db) == 0)
-        memory->must_not_grow = true;
+    if (LIKELY(nested_own_room_bytes(shard, used) > 0) || !nested_adds(command) || !eviction_is_full(limit) ||
+        nested_total_room_bytes(shard, db) != 0)
+        return true;
+    memory->must_not_grow = true;
+    if (memory->is_released)
+        nested_memory_stop(shard, NULL);
+    return !memory->is_released;
 }
 
 /* Frees some of the deleted values. Returns false if there were none. */
@@ -295,16 +323,26 @@ static bool nested_free_garbage(struct shard *shard) {
     return false;
 }
 
+/* True if flushed keys hold the server above its ceiling. Few may, as the drain allowance covers them. */
+static bool nested_keeps_too_much(const struct shard *shard) {
+    const struct eviction *server = shard->eviction;
+    return server->limit_bytes != 0 &&
+           nested_flushed_bytes(shard) > memory_policy_drain_bytes(server->limit_bytes) &&
+           eviction_peek_total_bytes(server) > server->limit_bytes + server->ceiling_bytes;
+}
+
 /* Compares the growth with the room, and stops the request or releases its guard if that has run out. */
 static void nested_review(struct shard *shard, struct nested_memory *memory) {
     int64_t low_bytes = (int64_t)memory->limit->ceiling_bytes / 2, used, left;
+    if (nested_keeps_too_much(shard))
+        nested_release(shard);
     do {
         used = nested_used_bytes(shard);
         (void)eviction_total_bytes(memory->limit); /* publishes */
         left = MIN_OF(nested_own_room_bytes(shard, used), nested_total_room_bytes(shard, memory->db));
     } while (left < low_bytes && nested_free_garbage(shard));
     int64_t grown = memory->growth.reviewed_bytes = used - memory->growth.start_bytes;
-    bool may_release = !memory->may_run_away && memory->growth.added_bytes * LOG_PER_ADDED_MAX < grown;
+    bool may_release = memory->growth.added_bytes * LOG_PER_ADDED_MAX < grown;
     if (may_release && left < low_bytes && grown > low_bytes / 2)
         nested_release(shard);
     else if (!may_release && left <= 0 && grown > REVIEW_STEP_BYTES)

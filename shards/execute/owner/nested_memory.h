@@ -7,11 +7,11 @@
  * A request that is not an attempt gets a guard (undo_log.h) at its first write or message. An attempt that passes the
  * ceiling fails instead, and its retry decides, which stops all shards and has a guard.
  *
- * A guard cannot cover a command such as FLUSHALL, nor more old values than fit below the ceiling, as when a request
- * deletes a million keys. A request whose rest is finite is then *released*: it keeps its writes, and runs to its end
- * unchecked. One that *may run away*, because a script can still add data in a loop, is stopped before that step.
+ * A guard cannot cover a command such as FT.CREATE, nor more old values than fit below the ceiling, as when a request
+ * deletes a million keys. It is then *released*: the request keeps its writes and goes on. It is still stopped at the
+ * ceiling, and its error then says that they stay.
  *
- * An unchecked script that turns out to handle large values is checked from then on, if it can still be undone.
+ * An unchecked script that turns out to handle large values is checked from its first write.
  *
  * The state lives on the stack of the thread that runs the request. The caller holds the shard's baton. */
 #pragma once
@@ -32,7 +32,7 @@ struct nested_memory {
     enum nested_memory_mode mode;
     bool lacks_room;         /* see keys_lack_room */
     bool was_admitted;       /* of an EXEC: its scripts may add data. As in Redis, that is decided once. */
-    bool may_run_away;       /* set by the caller, for the running command and the later ones */
+    bool is_released;        /* the writes so far cannot be undone */
     bool has_lasting_change; /* of something other than keys, such as a library's variables */
     bool must_not_grow;      /* it has written at the ceiling, so it is kept only if it frees as much */
     bool has_guard;          /* `guard` is valid */
@@ -84,6 +84,6 @@ void nested_memory_stop(struct shard *shard, const char *cause);
 struct undo *nested_memory_guard(struct shard *shard, const struct command *command);
 
 /* Call around a covered command, after its keys have been saved. `is_refused`: the handler has replied with an OOM
- * error. */
-void nested_memory_before(struct shard *shard, const struct command *command, int db);
+ * error. nested_memory_before returns false after stopping the request. */
+bool nested_memory_before(struct shard *shard, const struct command *command, int db) ATTR_MUST_USE;
 void nested_memory_after(struct shard *shard, const struct command *command, bool is_refused);

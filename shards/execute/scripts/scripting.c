@@ -526,10 +526,8 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         x->engine->work.query_ns = 0;
     script_wait_begin(shard, x);
     struct nested_memory memory;
-    enum script_growth growth = call->text != NULL ? call->text->growth : SCRIPT_GROWTH_ENDLESS;
-    bool adds_little = growth == SCRIPT_GROWTH_LITTLE && !shard->scripting->run.is_full;
+    bool adds_little = call->text != NULL && call->text->adds_little && !shard->scripting->run.is_full;
     nested_memory_begin(&memory, x, adds_little ? NESTED_MEMORY_UNCHECKED : NESTED_MEMORY_CHECKED);
-    memory.may_run_away = growth == SCRIPT_GROWTH_ENDLESS;
     run->spare_bytes = scripting_spare_bytes(shard);
     size_t reply_at = x->out->buf->len;
     shard->scripting->busy.script = run;
@@ -658,15 +656,6 @@ static uint32_t scripting_flags(struct shard *shard, const struct command *comma
         return 0;
     const struct script_text *text = scripting_find(shard, command, argv);
     return text ? text->flags : 0;
-}
-
-bool scripting_may_run_away(struct shard *shard, const struct command *command, const struct bytes *argv) {
-    if (command->group != GROUP_SCRIPTING || !(command->flags & CMD_MAY_WRITE) ||
-        (scripting_flags(shard, command, argv) & SCRIPT_NO_WRITES))
-        return false;
-    const struct script_text *text =
-        command_has(command, TRAIT_CALLS_FUNCTION) ? NULL : scripting_find(shard, command, argv);
-    return text == NULL || text->growth == SCRIPT_GROWTH_ENDLESS;
 }
 
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv) {

@@ -103,9 +103,6 @@ bool scripting_is_declared(struct shard *shard, const struct command *command, c
 uint32_t scripting_command_flags(struct shard *shard, const struct command *command,
                                  const struct bytes *argv);
 
-/* True if the command runs a script or function that may add data without end (script_keys.h). */
-bool scripting_may_run_away(struct shard *shard, const struct command *command, const struct bytes *argv);
-
 /* True if the command may write or be propagated. False for scripts and functions flagged no-writes. */
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv);
 

@@ -272,14 +272,6 @@ static bool may_add_much(struct shard *shard, const struct multi_batch *batch) {
     return false;
 }
 
-static unsigned find_runaway_end(struct shard *shard, const struct multi_batch *batch) {
-    unsigned end = batch->count;
-    while (end > 0 &&
-           !scripting_may_run_away(shard, batch->items[end - 1].command, batch->items[end - 1].argv))
-        end--;
-    return end;
-}
-
 static void find_exec_needs(struct shard *shard, struct planned *p) {
     struct request *r = p->request;
     struct multi_batch *batch = r->multi;
@@ -318,7 +310,6 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     batch->may_add_much = (batch->flags & (CMD_WRITE | CMD_MAY_WRITE)) && !batch->is_pipeline &&
                           memory_limits_apply(shard) && !(r->flags & REQUEST_FROM_PRIMARY) &&
                           may_add_much(shard, batch);
-    batch->runaway_end = batch->may_add_much ? find_runaway_end(shard, batch) : 0;
     if (needs->split == PLAN_ONE_PHASE &&
         (batch->may_add_much || !OPTIMIZATION(one_phase_exec) || !is_allowed_in_advance(shard, r)))
         needs->split = PLAN_ONE_SHARD;

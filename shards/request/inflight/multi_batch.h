@@ -47,7 +47,6 @@ struct multi_batch {
     bool publishes;             /* some command is a PUBLISH or SPUBLISH */
     bool subscribes;            /* some command changes the connection's subscriptions */
     bool may_add_much;          /* it must be checked against the memory limits (nested_memory.h) */
-    unsigned runaway_end;       /* then: the items from here on have no script that may run away */
     uint64_t retry_subject;     /* for escalations.h, if a command may need a retry; else 0 */
     int64_t clock_us;           /* the Unix time at which to run the transaction; 0: the shard's time */
 

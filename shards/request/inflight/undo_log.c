@@ -1,6 +1,7 @@
 /* undo_log.c: saved values and effect buffer positions.
  *
- *   I1  The log holds each key once, with its value before the script's first write to it (none: it did not exist).
+ *   I1  Each record in undo.dbs begins an *era*. The log holds each key once per era, with its value before the first
+ *       write to it in that era (none: it did not exist). A rollback undoes the eras in reverse order.
  *   I2  The script only appends to the effects, so a rollback truncates them. Earlier effects may be flushed
  *       meanwhile (undo_shift_effects). */
 #include "shards/request/inflight/undo_log.h"
@@ -23,6 +24,7 @@ struct undo_key {
     struct hashtable_node node;
     struct undo_key *older;
     int db;
+    unsigned era;
     struct entry *copy;
     struct cold_pin pin;     /* if the copy is a stub */
     struct entry_undo large; /* instead of the copy, if large.entry is not NULL */
@@ -71,16 +73,16 @@ static struct bytes undo_name(const struct undo_key *key) {
     return bytes_of(key->name, key->name_bytes);
 }
 
-static bool undo_is_for(const struct undo_key *key, const struct key_ref *ref) {
-    return key->db == ref->db && bytes_equal(undo_name(key), ref->name);
+static bool undo_is_for(const struct undo *undo, const struct undo_key *key, const struct key_ref *ref) {
+    return key->era == undo->dbs.count && key->db == ref->db && bytes_equal(undo_name(key), ref->name);
 }
 
 static bool undo_has(const struct undo *undo, const struct key_ref *ref, uint64_t hash) {
     for (const struct undo_key *key = undo->last; key != NULL && undo->keys.count == 0; key = key->older)
-        if (key->node.hash == hash && undo_is_for(key, ref))
+        if (key->node.hash == hash && undo_is_for(undo, key, ref))
             return true;
     for (struct hashtable_node *n = hashtable_find(&undo->keys, hash); n; n = hashtable_find_next(n))
-        if (undo_is_for(CONTAINER_OF(n, struct undo_key, node), ref))
+        if (undo_is_for(undo, CONTAINER_OF(n, struct undo_key, node), ref))
             return true;
     return false;
 }
@@ -127,7 +129,7 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
 }
 
 static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
-    if (undo->last != NULL && undo_is_for(undo->last, ref))
+    if (undo->last != NULL && undo_is_for(undo, undo->last, ref))
         return true; /* as in most loops */
     struct exec x = {
         .engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent, .db = ref->db};
@@ -138,7 +140,8 @@ static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
     if (undo_has(undo, ref, kv.hash))
         return true; /* I1 */
     struct undo_key *key = undo_alloc_key(undo, ref->name.len);
-    *key = (struct undo_key){.node.hash = kv.hash, .db = ref->db, .name_bytes = ref->name.len};
+    *key = (struct undo_key){
+        .node.hash = kv.hash, .db = ref->db, .era = (unsigned)undo->dbs.count, .name_bytes = ref->name.len};
     if (ref->name.len != 0)
         memcpy(key->name, ref->name.ptr, ref->name.len);
     undo->bytes += sizeof *key + ref->name.len;
@@ -160,6 +163,16 @@ bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     return !undo_has_failed(undo);
 }
 
+void undo_save_db(struct exec *x, int db, int other_db) {
+    struct undo *undo = x->undo;
+    dcheck(undo->is_guard);
+    struct keyspace *flushed = db == other_db ? engine_exchange_db(x->engine, db, NULL) : NULL;
+    if (flushed != NULL)
+        undo->flushed_bytes += keyspace_bytes(flushed) + keyspace_table_bytes(flushed);
+    if (flushed != NULL || db != other_db)
+        DYNARRAY_PUSH(&undo->dbs, ((struct undo_db){x->engine, db, other_db, flushed}));
+}
+
 bool undo_have_keys_grown(const struct undo *undo) {
     struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
     size_t bytes = 0;
@@ -178,18 +191,19 @@ bool undo_may_hold_messages(struct undo *undo) {
     return !undo_has_failed(undo);
 }
 
-/* Restores the saved values. All keys are deleted first, because a large value may have been renamed to any of them. */
-static void undo_restore_keys(struct undo *undo) {
+/* Restores the saved values from `first` up to `end`. All keys are deleted first, because a large value may have been
+ * renamed to any of them. */
+static void undo_restore_keys(const struct undo *undo, struct undo_key *first, const struct undo_key *end) {
     struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
     struct key_view kv;
-    for (const struct undo_key *key = undo->last; key != NULL; key = key->older) {
+    for (const struct undo_key *key = first; key != end; key = key->older) {
         x.db = key->db;
         if (key_open_write(&x, undo_name(key), &kv))
             key_delete(&kv);
         if (undo->is_guard && x.lent == NULL) /* a query or txn_global_yield may have indexed the new value */
             effect_signal_modified(&kv);
     }
-    for (struct undo_key *key = undo->last; key != NULL; key = key->older) {
+    for (struct undo_key *key = first; key != end; key = key->older) {
         struct entry *e = key->large.entry != NULL ? entry_undo_rollback(&key->large) : key->copy;
         if (e == NULL)
             continue;
@@ -199,6 +213,25 @@ static void undo_restore_keys(struct undo *undo) {
         (void)key_open_write(&x, undo_name(key), &kv);
         key_put(&kv, e);
         entry_set_lru(e, lru);
+    }
+}
+
+static void undo_restore_db(const struct undo_db *saved) {
+    mem_use_heap(saved->engine->heap);
+    if (saved->flushed == NULL)
+        engine_swap_dbs(saved->engine, saved->db, saved->other_db);
+    else /* the keys of later eras are gone, so this frees only a table */
+        keyspace_free(engine_exchange_db(saved->engine, saved->db, saved->flushed));
+}
+
+static void undo_restore_eras(struct undo *undo) {
+    for (struct undo_key *first = undo->last, *end = first;; first = end) {
+        while (end != NULL && end->era == undo->dbs.count)
+            end = end->older;
+        undo_restore_keys(undo, first, end);
+        if (undo->dbs.count == 0)
+            return;
+        undo_restore_db(&undo->dbs.items[--undo->dbs.count]);
     }
 }
 
@@ -271,7 +304,7 @@ void undo_rollback(struct undo *undo) {
     if (!undo->is_guard)
         undo_output(undo);
     if (!INJECTED(NO_ROLLBACK))
-        undo_restore_keys(undo);
+        undo_restore_eras(undo);
     undo->messages.len = 0; /* including events caused by the rollback */
     memcpy(undo->x->engine->counters, undo->counters, sizeof undo->counters);
     undo_effects(undo);
@@ -297,5 +330,12 @@ void undo_end(struct undo *undo) {
     }
     if (undo->keys.count != 0)
         hashtable_deinit(&undo->keys);
+    for (size_t i = 0; i < undo->dbs.count; i++) {
+        const struct undo_db *saved = &undo->dbs.items[i];
+        mem_use_heap(saved->engine->heap);
+        if (saved->flushed != NULL)
+            engine_discard(saved->engine, saved->flushed);
+    }
+    DYNARRAY_DEINIT(&undo->dbs);
     undo->x->undo = NULL;
 }

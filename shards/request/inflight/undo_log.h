@@ -9,11 +9,13 @@
  * The request's own struct exec does not point to it, but those of the commands that it covers do.
  *
  * Each value is saved before the first write to it. A small one is copied. A large one gets an undo buffer
- * (core/value/entry_undo.h), so the commit and the rollback take time proportional to the changes.
+ * (core/value/entry_undo.h), so the commit and the rollback take time proportional to the changes. A guard also
+ * records SWAPDB, and keeps the keyspaces that a flush detaches.
  *
  * The undo log belongs to the holder of the baton of the shard that runs the attempt. */
 #pragma once
 
+#include "core/base/dynarray.h"
 #include "core/base/min_max.h"
 #include "core/base/shard_set.h"
 #include "core/ds/hashtable.h"
@@ -48,6 +50,13 @@ struct undo_caller {
     const struct undo_caller *outer;
 };
 
+/* A flush or swap on one shard. */
+struct undo_db {
+    struct engine *engine;
+    int db, other_db;
+    struct keyspace *flushed; /* NULL for a swap */
+};
+
 struct undo {
     struct exec *x;
     uint64_t subject;                  /* identifies the scripts in escalations.h */
@@ -56,9 +65,11 @@ struct undo {
     struct undo_key *last;             /* the list of the saved values, newest first */
     struct hashtable keys;             /* an index of that list; empty while it is short */
     size_t key_count;
-    size_t old_bytes;  /* what the saved keys took */
-    size_t bytes;      /* the memory of the saved keys and copies */
-    size_t cold_bytes; /* what the saved cold values take when they are promoted */
+    size_t old_bytes;                    /* what the saved keys took */
+    size_t bytes;                        /* the memory of the saved keys and copies */
+    size_t cold_bytes;                   /* what the saved cold values take when they are promoted */
+    struct DYNARRAY(struct undo_db) dbs; /* oldest first */
+    size_t flushed_bytes;                /* what their keyspaces take */
     enum undo_failure failure;
     bool is_guard;
     bool is_killed; /* the latest script has been killed, so it must not run again */
@@ -112,6 +123,9 @@ static inline void undo_fail(struct undo *undo, enum undo_failure failure) {
 /* Saves the values of keys that are about to be written. Returns false, and makes the attempt fail, if the copies
  * exceed UNDO_BYTES_MAX. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
+
+/* engine_ops.save_db, for a guard. */
+void undo_save_db(struct exec *x, int db, int other_db);
 
 /* True if the saved keys together take more memory than they did. Takes time in proportion to their number. */
 bool undo_have_keys_grown(const struct undo *undo);

@@ -20,6 +20,7 @@
 #include "shards/replication/role/replication.h"
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/port_request.h"
+#include "shards/request/inflight/undo_log.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
@@ -117,6 +118,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .defer = incremental_start,
         .block = wait_queue_block,
         .on_db_replaced = shard_on_db_replaced,
+        .save_db = undo_save_db,
         .is_shard_only = shard_is_shard_only,
         .is_other_shard = shard_is_other_shard,
         .on_index_skipped = loading_note_skipped_index,

@@ -53,6 +53,7 @@
 #include "core/base/min_max.h"
 #include "core/config/config_db_limits.h"
 #include "core/config/memory_policy.h"
+#include "core/config/sections/testing.h"
 #include "core/exec/databases.h"
 #include "core/os/cgroup.h"
 #include "core/os/shard_sizing.h"
@@ -251,9 +252,9 @@ void memory_limits_configure(struct shard *shard) {
     if (shard->limits->db_end != 0 || config_memory(config)->db_maxmemory.count != 0)
         limits_configure_dbs(shard);
     limits_set(shard->eviction, maxmemory);
+    uint64_t bytes_max = MIN_OF(shard->limits->spare_bytes, config_testing(config)->memory_ceiling_max);
     MEMORY_LIMITS_FOR_EACH (eviction, shard)
-        eviction->ceiling_bytes =
-            MIN_OF(memory_policy_ceiling_bytes(eviction->limit_bytes), shard->limits->spare_bytes);
+        eviction->ceiling_bytes = MIN_OF(memory_policy_ceiling_bytes(eviction->limit_bytes), bytes_max);
     if (!shard->limits->is_configured) /* at the start, all shards have the same configuration and no data */
         memory_limits_reserve(shard);
     shard->limits->is_configured = true;

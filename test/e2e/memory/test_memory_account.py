@@ -418,11 +418,11 @@ def test_an_unread_reply_is_counted_once(new_server):
 
 @pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")
 def test_the_documents_of_a_backlog_do_not_each_get_a_margin(new_server):
-    client = new_server(shards=1, args={"maxmemory": "8mb"}).client()
-    writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" + "p" * 30 for i in range(16))) for d in range(400)]
+    client = new_server(shards=1, args={"maxmemory": "8mb", "memory-ceiling-max": "2mb"}).client()
+    writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" for i in range(16))) for d in range(150)]
     run(client, [("FT.CREATE", "i", "SCHEMA", *aliases(64)), "MULTI", *writes, "EXEC"])
-    assert 40 < client("FT.SEARCH", "i", "*", "LIMIT", 0, 0)[0] < 400
-    assert 39 * MB < info(client, "used_memory") < 41 * MB
+    assert 40 < client("FT.SEARCH", "i", "*", "LIMIT", 0, 0)[0] < 150
+    assert info(client, "used_memory") < 11 * MB
 
 
 @pytest.mark.fails_with_many_shards("each shard has its own copy of search definitions, queries and best rows")

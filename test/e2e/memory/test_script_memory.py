@@ -114,6 +114,9 @@ def test_loaded_scripts_may_together_exceed_the_limit(new_server):
 
 # ---- maxmemory ----
 
+LOW_CEILING = DEBUG | {"memory-ceiling-max": "2mb"}
+
+
 def script(code):
     return [("EVAL", code, 0)]
 
@@ -140,19 +143,27 @@ def test_an_admitted_transaction_or_script_runs_to_its_end(new_server, shards):
 
 JOB = "redis.call('ZADD', KEYS[2], 0, redis.call('LPOP', KEYS[1])) redis.call('HSET', KEYS[3], 'f', 2) "
 CHANGES = ["LPOP {a}jobs", "MOVE set 2", "HSET {a}doc f 2", "PUBLISH c lost"]
-COPIES_OF_STRING = [("COPY", "{a}string", f"{{a}}{i}") for i in range(15)]
-# Each changes some keys, and then adds more than 40 MB.
+COPIES_OF_STRING = [("COPY", "{a}string", f"{{a}}{i}") for i in range(9)]
+# Each changes some keys, and then adds more than 6 MB.
 TOO_LARGE = {
     "EXEC on one shard": multi("LPOP {a}jobs", *COPIES_OF_STRING, "DEL {a}string"),
-    "EXEC with lent keys": multi(*CHANGES, *[("SETRANGE", i, 5 * MB, "x") for i in range(9)], "SELECT 1"),
+    "EXEC with lent keys": multi(*CHANGES, *[("SETRANGE", i, MB, "x") for i in range(9)], "SELECT 1"),
     "EXEC on all shards": multi("DBSIZE", "DEL set", *CHANGES, "SELECT 1", "SETBIT b 900000000 1", "FLUSHALL"),
-    "a script in EXEC": multi(*CHANGES, ("EVAL", "for i = 1, 1e9 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, "l", bytes(30000))),
+    "a script in EXEC": multi(*CHANGES, ("EVAL", "for i = 1, 1e9 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", 1, "l", bytes(3000))),
     "declared keys": [("EVAL", JOB + "while true do redis.pcall('APPEND', KEYS[4], ARGV[1]) end", 4, "{a}jobs", "{a}z", "{a}doc", "{a}s", bytes(30000))],
-    "computed keys": [("EVAL", JOB + "redis.call('PUBLISH', 'c', 1) for i = 1, 1e9 do redis.call('SET', i, ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(9000))],
-    "a script without loops": [("EVAL", "local s = redis.call('GET', KEYS[4]) " + JOB + "redis.call('APPEND', KEYS[4], s) " * 14, 4, "{a}jobs", "z", "{a}doc", "{a}string")],
-    "many short scripts": multi(*CHANGES, *[("EVAL", "redis.call('SET', KEYS[2], redis.call('GET', KEYS[1]))", 2, "{a}string", i) for i in range(15)]),
+    "computed keys": [("EVAL", JOB + "redis.call('PUBLISH', 'c', 1) for i = 1, 1e9 do redis.call('SET', i, ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(300))],
+    "a script without loops": [("EVAL", "local s = redis.call('GET', KEYS[4]) " + JOB + "redis.call('APPEND', KEYS[4], s) " * 9, 4, "{a}jobs", "z", "{a}doc", "{a}string")],
+    "many short scripts": multi(*CHANGES, *[("EVAL", "redis.call('SET', KEYS[2], redis.call('GET', KEYS[1]))", 2, "{a}string", i) for i in range(9)]),
     "a query": [("EVAL", JOB + "redis.call('FT.SEARCH', 'i', '*') redis.call('INFO') while true do redis.call('APPEND', 's', ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(30000))],
-    "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e4):rep(5e3))", 3, "{a}jobs", "z", "{a}doc")],
+    "a late long argument": [("EVAL", JOB + "local s = ARGV[1] " + "s = s .. s " * 10 + "redis.call('SET', KEYS[3], s)", 3, "{a}jobs", "z", "{a}doc", bytes(9000))],
+    "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e7))", 3, "{a}jobs", "z", "{a}doc")],
+}
+
+ENDLESS = "for i = 1, 1e9 do redis.call('SET', i, ('x'):rep(9999)) end"
+WITH_DATABASES = {
+    "FLUSHDB": multi("FLUSHDB", "SETBIT b 900000000 1"),
+    "FLUSHALL in a loop": script("for i = 1, 3 do redis.call('SADD', 'set', i) redis.call('FLUSHALL') end " + ENDLESS),
+    "SWAPDB": multi("SADD set 1", "SWAPDB 0 1", "SET set 1", "SELECT 1", "SADD set 2", "MOVE {a}doc 0", "FLUSHDB ASYNC", "SWAPDB 2 1", "SELECT 0", *script(ENDLESS)),
 }
 
 
@@ -160,10 +171,10 @@ TOO_LARGE = {
 @pytest.mark.parametrize("limit", ["maxmemory", "db-maxmemory"])
 def test_a_transaction_or_script_that_would_pass_the_ceiling_changes_nothing(new_server, shards, limit):
     limits = {"maxmemory": "8mb"} if limit == "maxmemory" else {"maxmemory": "32mb", "db-maxmemory": "0 5mb noeviction"}
-    server = new_server(shards=shards, args=DEBUG | {"appendonly": "yes", "repl-diskless-sync-delay": 0, "repl-backlog-size": "16kb", "busy-reply-threshold": 1})
+    server = new_server(shards=shards, args=LOW_CEILING | {"appendonly": "yes", "repl-diskless-sync-delay": 0, "repl-backlog-size": "16kb", "busy-reply-threshold": 1})
     client, listener, watcher, replica = server.client(), server.client(), server.client(), start_replica(new_server, server, None)
     wait_for_info(replica, "replication", "master_link_status", "up")
-    client.pipeline(*SET[:10], "FT.CREATE i PREFIX 1 {a}doc SCHEMA f NUMERIC", "RPUSH {a}jobs 1 2", "HSET {a}doc f 1", ("SETRANGE", "{a}string", 3 * MB, "x"),
+    client.pipeline(*SET[:10], "FT.CREATE i PREFIX 1 {a}doc SCHEMA f NUMERIC", "RPUSH {a}jobs 1 2", "HSET {a}doc f 1", ("SETRANGE", "{a}string", MB, "x"),
                     ("CONFIG", "SET", "notify-keyspace-events", "AEn", *[word for pair in limits.items() for word in pair]))
     digest, changes = client.do("DEBUG DIGEST"), info(client, "rdb_changes_since_last_save")
     listener("PSUBSCRIBE", "*")
@@ -175,48 +186,53 @@ def test_a_transaction_or_script_that_would_pass_the_ceiling_changes_nothing(new
         assert client.pipeline("DEBUG DIGEST", "LLEN {a}jobs", "FT.SEARCH i @f:[1,1] NOCONTENT") == [digest, 2, [1, b"{a}doc"]], case
     assert info(client, "rdb_changes_since_last_save") == changes
     assert watcher.pipeline(*multi("PUBLISH c first"))[-1] == [1] and listener.read()[-1] == b"first"
+    assert client.pipeline("FT.DROPINDEX i", "EXPIRE {a}doc 1000", "SELECT 2", "SET other 1", "SELECT 0")[0] == "OK"
+    watcher.pipeline("HELLO 3", "CLIENT TRACKING ON BCAST")
+    digest = client.do("DEBUG DIGEST")
+    for case, request in WITH_DATABASES.items():
+        assert "No key was changed" in client.pipeline(*request)[-1], case
+        assert client.pipeline("DEBUG DIGEST", "DBSIZE") == [digest, 4], case
     wait_for_replicas(client)
     assert_equal_data(client, replica)
     assert client.pipeline("DEBUG LOADAOF", "DEBUG DIGEST") == ["OK", digest]
 
 
 @pytest.mark.parametrize("shards", [1, 4])
-def test_a_request_that_cannot_be_undone_runs_to_its_end_unless_it_could_run_away(new_server, shards):
-    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
-    late = "redis.call('SET', KEYS[1], 1) local s = ARGV[1] " + "s = s .. s " * 10 + "redis.call('SET', KEYS[2], s) return redis.call('DEL', KEYS[2])"
-    for request in (multi("FLUSHALL", "SET a 1", "SETBIT b 400000000 1", *script("redis.call('SET', 'a', 1)"), "DEL b"), [("EVAL", late, 2, "a", "b", bytes(45000))],
-                    script("redis.call('SWAPDB', 0, 1) redis.call('SET', 'a', 1) redis.call('SETBIT', 'b', 4e8, 1) redis.call('DEL', 'b')")):
-        assert "OOM" not in str(client.pipeline("FLUSHALL", *request)) and client.do("KEYS *") == [b"a"]
-    loop = "for i = 1, 1e9 do redis.call('SET', i, ('x'):rep(9999)) end"
-    for request in script("redis.call('DEL', 'a') redis.pcall('FLUSHALL') " + loop), multi("FLUSHDB", *script(loop)), multi("DEL a", "CONFIG REWRITE", *script(loop)):
+def test_a_request_goes_on_after_a_step_that_cannot_be_undone_until_the_ceiling(new_server, shards):
+    """Redis 8.12 runs all that stays below it."""
+    client = new_server(shards=shards, args=LOW_CEILING | {"maxmemory": "12mb"}).client()
+    refill = "redis.call('FLUSHDB') for i = 1, 90 do redis.call('SETRANGE', i, 1e5, 'x') end "
+    client(*library("l", f"redis.register_function('refill', function() {refill} end)"))
+    for request in script(refill), ["FCALL refill 0"], multi("SWAPDB 0 1", "FLUSHALL", *script(refill)):
+        assert client.pipeline(*request, "DBSIZE")[-2:] in ([None, 90], [["OK", "OK", None], 90])
+    for request in script(refill + ENDLESS), multi("FT.CREATE i SCHEMA f TAG", "SET 1 1", "SETBIT b 900000000 1"), multi("FLUSHDB", "SET 1 1", *script(ENDLESS)):
         reply = client.pipeline(*request)[-1]
-        assert "cannot be undone" in reply and "Nothing was changed" in reply and client.do("KEYS *") == [b"a"]
-    assert client.pipeline(*multi(*script(loop.replace("1e9", "9")), "FLUSHALL", "SET a 1"))[-1] == [None, "OK", "OK"]
-    client(*library("l", "local n = 0 redis.register_function('f', function() n = n + 1 redis.call('DEL', 'a') redis.call('SETBIT', 'b', 9e8, 1) end)"))
+        assert reply.code == "OOM" and "writes cannot be undone, and stay" in reply and used(client) < 15 * MB
+        assert client.pipeline("EXISTS 1", ("DEL", *range(1, 2000)))[0] == 1
+    client.do("SET a 1")
+    client(*library("n", "local n = 0 redis.register_function('f', function() n = n + 1 redis.call('DEL', 'a') redis.call('SETBIT', 'b', 9e8, 1) end)"))
     for request in ["FCALL f 0"], multi("CONFIG SET hz 11", "DEL a", "SETBIT b 900000000 1"), multi(library("m", "redis.register_function('g', function() end)"), "FCALL f 0"):
         assert "No key was changed" in client.pipeline(*request)[-1] and client.do("KEYS *") == [b"a"]
 
 
 def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
-    client = new_server(shards=2, args=DEBUG).client()
-    client.do("DEBUG POPULATE 10000 k 3900")
+    client = new_server(shards=2, args=LOW_CEILING).client()
+    client.do("DEBUG POPULATE 10000 k 500")
     leave_free(client, MB // 4)
-    expire = "for i = 0, 9999 do redis.call('EXPIRE', 'k:' .. i, 100) end "
-    assert "Nothing was changed" in client("EVAL", expire + "while true do redis.call('RPUSH', 'l', ARGV[1]) end", 0, bytes(9999))
-    assert client.pipeline("TTL k:0", *script(expire + "return redis.call('SET', 'done', 1)")) == [-1, "OK"]
+    assert client("EVAL", "for i = 0, 9999 do redis.call('EXPIRE', 'k:' .. i, 100) end return redis.call('SET', 'done', 1)", 0) == "OK"
 
 
 @pytest.mark.parametrize("shards", [1, 4])
 def test_scripts_cannot_fill_a_full_server_one_after_another(new_server, shards):
-    client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
+    client = new_server(shards=shards, args=LOW_CEILING | {"maxmemory": "8mb"}).client()
     client("RPUSH", "jobs", *[bytes(100)] * 400)
     take = "redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]) .. ARGV[1])"
     client("SETRANGE", "pad", 5 * MB, "x")
-    replies = [client("EVAL", take, 2, "jobs", i, bytes(250000)) for i in range(200)]
-    assert replies[-1].code == "OOM" and 38 * MB < used(client) < 41 * MB
+    replies = [client("EVAL", take, 2, "jobs", i, bytes(30000)) for i in range(200)]
+    assert replies[-1].code == "OOM" and 8 * MB < used(client) < 11 * MB
     assert client("LLEN", "jobs") == 400 - replies.count(None)
     client("WATCH", bytes(MB))  # this takes the server well beyond the ceiling
-    wait_until(lambda: used(client) > 40.5 * MB)
+    wait_until(lambda: used(client) > 10.5 * MB)
     shrink = "redis.call('LPOP', KEYS[1], ARGV[1]) return redis.call('SET', KEYS[2], 1)"
     assert client("EVAL", shrink, 2, "jobs", "count", 0).code == "OOM" and client("EVAL", shrink, 2, "jobs", "count", 100) == "OK"
     add = "redis.call('DEL', 'none') redis.call('SET', 'new', 1) "
@@ -227,10 +243,10 @@ def test_scripts_cannot_fill_a_full_server_one_after_another(new_server, shards)
 @pytest.mark.parametrize("shards", [1, 4])
 def test_scripts_can_drain_a_server_whose_limit_has_been_lowered(new_server, shards):
     """Redis 8.12 runs them all."""
-    client = new_server(shards=shards).client()
-    client.pipeline(("RPUSH", "jobs", *range(100)), ("SETRANGE", "pad", 35 * MB, "x"), "CONFIG SET maxmemory 1mb")
+    client = new_server(shards=shards, args=LOW_CEILING).client()
+    client.pipeline(("RPUSH", "jobs", *range(100)), ("SETRANGE", "pad", 5 * MB, "x"), "CONFIG SET maxmemory 1mb")
     take = "return redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]) .. ARGV[1])"
-    replies = [client("EVAL", take, 2, "jobs", i, bytes(100000)) for i in range(100)]
+    replies = [client("EVAL", take, 2, "jobs", i, bytes(30000)) for i in range(100)]
     assert replies[:9] == ["OK"] * 9 and replies[-1].code == "OOM"
 
 
@@ -239,11 +255,11 @@ def test_scripts_can_drain_a_server_whose_limit_has_been_lowered(new_server, sha
 @pytest.mark.parametrize("rebuild", [multi(*["DEL copy", "COPY set copy"] * 9), script("for i = 1, 9 do redis.call('SUNIONSTORE', 'copy', 'set') end")],
                          ids=["multi", "script"])
 def test_what_a_transaction_has_made_and_deleted_does_not_count(new_server, shards, rebuild):
-    client = new_server(shards=shards).client()
-    client.pipeline(*[(*command[:2], *[member * 30 for member in command[2:]]) for command in SET[:30]])
+    client = new_server(shards=shards, args=LOW_CEILING).client()
+    client.pipeline(*SET)
     leave_free(client, 5 * MB)
     assert "OOM" not in str(client.pipeline(*rebuild))
-    assert client("SCARD", "copy") == 15000
+    assert client("SCARD", "copy") == 40000
 
 
 @pytest.mark.parametrize("shards", [1, 4])

@@ -40,26 +40,25 @@ Test(script_keys, declared_keys_are_recognized) {
                  SCRIPT_PROOF_WITHOUT_LINKS);
 }
 
-Test(script_keys, the_growth_of_a_script_follows_from_where_it_can_add_data) {
+Test(script_keys, a_script_adds_little_unless_it_can_multiply_what_it_stores) {
     static const struct {
         const char *text;
-        enum script_growth growth;
+        bool adds_little;
     } cases[] = {
-        {"if redis.call('get', KEYS[1]) then redis.call('set', KEYS[1], ARGV[1]) end", SCRIPT_GROWTH_LITTLE},
-        {"for i = 1, #KEYS do redis.call('del', KEYS[i]) end", SCRIPT_GROWTH_LITTLE},
-        {"for i = 1, 9 do redis.call('del', i) end redis.call('set', 'k', 1)", SCRIPT_GROWTH_FINITE},
-        {"redis.call('set', KEYS[1], string.rep('x', 1e8))", SCRIPT_GROWTH_FINITE},
-        {"redis.call('setbit', KEYS[1], ARGV[1], 1)", SCRIPT_GROWTH_FINITE},
-        {"repeat until not redis.call('append', KEYS[1], 1)", SCRIPT_GROWTH_ENDLESS},
-        {"while redis.call('append', KEYS[1], 1) do end", SCRIPT_GROWTH_ENDLESS},
-        {"for i = 1, 9 do redis.call('xgroup', unpack(ARGV)) end", SCRIPT_GROWTH_ENDLESS},
-        {"local function f() redis.call('append', KEYS[1], 1) return f() end f()", SCRIPT_GROWTH_ENDLESS},
-        {"local call = redis.call", SCRIPT_GROWTH_ENDLESS},
+        {"if redis.call('get', KEYS[1]) then redis.call('set', KEYS[1], ARGV[1]) end", true},
+        {"for i = 1, #KEYS do redis.call('del', KEYS[i]) end", true},
+        {"redis.call('incr', KEYS[1]) redis.call('expire', KEYS[1], 9)", true},
+        {"redis.call('del', KEYS[1]) redis.call('set', KEYS[2], ARGV[1])", false},
+        {"redis.call('set', 'k', 1)", false},
+        {"repeat redis.call('append', KEYS[1], 1) until false", false},
+        {"local function f() redis.call('append', KEYS[1], 1) return f() end f()", false},
+        {"redis.call('set', KEYS[1], string.rep('x', 1e8))", false},
+        {"redis.call('setbit', KEYS[1], ARGV[1], 1)", false},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
-        enum script_growth growth;
-        (void)script_keys_prove(bytes_cstr(cases[i].text), NULL, &growth);
-        cr_expect_eq(growth, cases[i].growth, "%s", cases[i].text);
+        bool adds_little;
+        (void)script_keys_prove(bytes_cstr(cases[i].text), NULL, &adds_little);
+        cr_expect_eq(adds_little, cases[i].adds_little, "%s", cases[i].text);
     }
 }
 
