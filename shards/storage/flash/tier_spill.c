@@ -358,7 +358,7 @@ static bool store_move_now(struct eviction *limit) {
     struct shard *shard = limit->shard;
     struct tier *tier = shard->tier;
     if (busy_interrupts_command(shard) || tier->spill.recall != NULL ||
-        spill_verdict(tier, limit) > SPILL_WAIT)
+        spill_verdict(tier, limit) > SPILL_WAIT || !spill_has_victims(tier, &shard->engine, limit))
         return false;
     struct evict_pool pool = {0};
     struct evict_victim victim = ranking_pop_movable(limit, &shard->engine, &pool);

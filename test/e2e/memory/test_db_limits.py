@@ -9,6 +9,7 @@ import pytest
 
 from support import similar_values
 from support.databases import KEYS_PER_MIB, MIB, VALUE, client_of, dbstats, is_oom, used, wait_until_within, write
+from support.placement import client_on, keys_of
 from support.resp import Error, encode, info_dict, info_number as stat
 from support.server import program_under_test
 from support.wait import wait_for_info, wait_until
@@ -528,6 +529,16 @@ def test_keys_with_a_ttl_borrow_the_idle_file(new_server, flash_dir, change):
     before = wait_until_within(client, db)
     assert before["keys"] == len(pages) and before["flash_bytes"] > 2 * before["flash_share"]
     assert len(write_noise(client, 1000, "lasting")) < 1000 and dbstats(client)[db]["flash_bytes"] < 1.25 * before["flash_share"]
+
+
+def test_a_shard_makes_no_room_for_a_database_of_which_it_has_no_keys(new_server, flash_dir):
+    """Databases that are 64 apart are looked at together. A stream cannot move to flash."""
+    limits = [1, MIB, "noeviction", 65, MIB, "noeviction"]
+    server, _, _, _ = start(new_server, 2, limits, databases=66, flash_size="16mb", **flash_dir())
+    client, (near,), (far,) = client_on(server, 0), keys_of(0, 2), keys_of(1, 2)
+    client.pipeline("SELECT 65", *(("XADD", far, "*", "f", random.Random(0).randbytes(size)) for size in (900_000, 330_000)))
+    assert used(client, 65) > MIB + MIB // 8
+    assert client.pipeline("SELECT 1", ("SET", near, "a"), ("SETRANGE", near, 1, "b")) == ["OK", "OK", 2]
 
 
 def test_a_borrower_loses_no_key_that_frees_no_flash(new_server, flash_dir):
