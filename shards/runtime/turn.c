@@ -93,6 +93,10 @@ void turn_mark_cpu(void) {
     cpu_mark = (struct cpu_mark){io_clock_ns(CLOCK_MONOTONIC), io_clock_ns(CLOCK_THREAD_CPUTIME_ID)};
 }
 
+void turn_note_wait(int64_t wait_ns) {
+    cpu_mark.cpu_ns -= wait_ns;
+}
+
 uint64_t turn_own_ticks(const struct shard *shard, uint64_t ticks) {
     double ticks_per_ns = shard->server->ticks_per_us / NS_PER_US;
     if (LIKELY((double)ticks < DOUBTFUL_US * shard->server->ticks_per_us))

@@ -106,6 +106,9 @@ int64_t turn_fit_into_slice(const struct shard *shard, int64_t amount, uint64_t 
 uint64_t turn_own_ticks(const struct shard *shard, uint64_t ticks);
 void turn_mark_cpu(void);
 
+/* Call after this thread has blocked for `wait_ns` on behalf of a command. turn_own_ticks keeps that time. */
+void turn_note_wait(int64_t wait_ns);
+
 /* For a pipeline that runs outside a turn: what a command of this duration adds to its excess, and whether a sum of
  * those makes it slow (I6). Any holder of the baton may call these. */
 int64_t turn_excess_work(const struct shard *shard, uint64_t ticks);

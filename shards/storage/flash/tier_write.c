@@ -18,6 +18,7 @@
 #include "core/config/sections/memory.h"
 #include "core/io/failpoint.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/turn.h"
 #include "shards/storage/flash/tier_counters.h"
 
 enum {
@@ -243,7 +244,9 @@ void tier_write__write_now(struct tier *tier) {
     while (result == ERR_OK && !tier__is_broken(tier) && !tier->write.is_closed &&
            (block = LINK_POP(struct tier_block, &tier->write.queue, in_queue)) != NULL) {
         atomic_fetch_add_explicit(&tier->read.blocking_edges, 1, memory_order_relaxed);
+        int64_t begun_ns = io_fresh_ns(tier->shard->io);
         result = write_block_now(tier, block);
+        turn_note_wait(io_fresh_ns(tier->shard->io) - begun_ns);
         atomic_fetch_add_explicit(&tier->read.blocking_edges, 1, memory_order_relaxed);
         tier->write.in_flight++;
         write_on_done(&block->op, result, result == ERR_OK ? block->bytes : 0);

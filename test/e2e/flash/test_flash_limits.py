@@ -121,6 +121,14 @@ def test_a_flood_of_writes_that_add_much_more_than_they_send_waits_for_the_disk(
     run(client_on(server, 0), (("SETRANGE", key, 400_000, "x") for key in keys_of(owner, 2, 60)), depth=100)
 
 
+@pytest.mark.own_shards("a batch for another shard is never interrupted")
+def test_a_pipeline_that_blocks_its_shard_on_the_disk_is_interrupted(start):
+    client = start({"maxmemory": "8mb", "client-turn-us": 10_000, "enable-debug-command": "yes"}, shards=1, program=failpoint_program())
+    run(client, (("SET", "source", NOISE * 3), "DEBUG FAILPOINT direct_write delay=15"), depth=1)
+    run(client, (("COPY", "source", key) for key in range(40)))
+    assert stat(client, "interrupted_pipelines") > 0
+
+
 def test_a_replica_that_ignores_maxmemory_builds_its_indexes(start, new_server):
     primary = new_server()
     client = primary.client()
