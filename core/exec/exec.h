@@ -635,10 +635,10 @@ void exec_init_work(struct engine_work *work);
  * reply.
  *
  * When one of the keys becomes ready, the handler is called again with x->is_block_retry set. If it calls exec_block
- * again, the client keeps its queue position and its original deadline, keys and arguments.
+ * again, the client keeps its deadline, keys and arguments, and goes to the end of the queues of its other keys.
  *
- * A command that any one of its keys can serve may be retried on the owner of the ready key only; its other keys
- * then appear to be missing. A command that blocks on a subset of its keys (BLMOVE) always sees all of them.
+ * A command may be retried on the owner of the ready key only; its other keys then appear to be missing. With
+ * needs_all_keys, it must then fail or block again. One that blocks on a subset of its keys (BLMOVE) sees them all.
  *
  * Any mutation that can unblock a client must call exec_ready, e.g. appending to a stream or destroying a consumer
  * group. key_put and key_take call it when a collection is created or deleted. */
