@@ -29,6 +29,7 @@ enum route_hazard {
 struct shard_conn_stretch {
     uint64_t first_offset,
         last_offset;       /* the input offsets after its first and last command; 0: there is none */
+    uint32_t unmeasured;   /* for a trial, the commands that it is to measure (turn_unmeasured_bit) */
     bool has_few_commands; /* the pipeline is exempt from being cut (I7 of turn.h) */
     bool is_last_late;     /* the last command has its place only when it has run */
     bool

@@ -30,8 +30,6 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 
-#include <string.h>
-
 enum {
     MINIMUM_PER_SLICE = 5,
     ESTIMATE_UNIT_WORK = 128,  /* the unit of turn_account.estimates, which can therefore reach 8 ms */
@@ -39,7 +37,7 @@ enum {
     CHEAP_PART_KEYS = 4,       /* an MGET of this many keys takes about TURN_REQUEST_WORK */
     ALLOWANCES_PER_SLICE = 32, /* I6 */
     SLOW_COMMAND_SLICES = 7,
-    SLOW_PIPELINE_SLICES = 3 * SLOW_COMMAND_SLICES,
+    SLOW_PIPELINE_SLICES = TURN_SLOW_COMMANDS * SLOW_COMMAND_SLICES,
     OVERLONG_PIPELINE_SLICES = 1000, /* I7 */
     OVERRUN_SLICES = 4,              /* see has_overrun */
     DOUBTFUL_US = 50, /* a longer duration is checked against the CPU clock, which takes a system call */
@@ -363,20 +361,16 @@ static inline uint16_t *usual_of(struct conn *conn, unsigned command_id) {
     return &shard_conn_of(conn)->turn.estimates[TURN_USUAL][command_id % TURN_ESTIMATES];
 }
 
-/* True for a script that has not proved quick, and for a command such as SINTER or SORT that works on whole values. */
-static bool is_often_slow(const struct request *request) {
-    const struct command *command = request->command;
-    if (command->scope == SCOPE_MULTI || command->group == GROUP_SCRIPTING)
-        return (request->flags & REQUEST_MAY_BE_LONG) != 0;
-    return command->scope == SCOPE_LEND && !(command->flags & CMD_FAST) &&
-           strcmp(command->complexity, "O(1)") != 0;
+uint32_t turn_unmeasured_bit(const struct conn *conn, unsigned command_id) {
+    static_assert(TURN_ESTIMATES <= 32, "each estimate has a bit");
+    unsigned index = command_id % TURN_ESTIMATES;
+    return shard_conn_of(conn)->turn.estimates[TURN_USUAL][index] == 0 ? UINT32_C(1) << index : 0;
 }
 
-static int64_t usual_work(const struct shard *shard, const struct request *request) {
-    uint16_t usual = *usual_of(request->to.conn, request->command->id);
-    if (LIKELY(usual != 0))
-        return (int64_t)usual * ESTIMATE_UNIT_WORK;
-    return is_often_slow(request) ? slice_work(shard) + allowance_work(shard) : 0;
+void turn_note_trial(struct conn *conn, uint32_t unmeasured) {
+    for (unsigned i = 0; i < TURN_ESTIMATES; i++)
+        if ((unmeasured >> i & 1) && *usual_of(conn, i) == 0)
+            *usual_of(conn, i) = 1;
 }
 
 static inline uint16_t moving_average(int64_t average_work, int64_t work) {
@@ -409,7 +403,7 @@ static int64_t add_estimate(struct shard *shard, struct batch *batch, const stru
     if (shard->turns.routed_work >= slice_work(shard))
         shard_set_add(&shard->outbox.to_wake, batch->to);
     shard->turns.routed_work += work;
-    note_excess(shard, conn, usual_work(shard, request));
+    note_excess(shard, conn, (int64_t)*usual_of(conn, request->command->id) * ESTIMATE_UNIT_WORK);
     batch->estimated_work += work;
     conn->in_flight += shard_conn_of(conn)->turn.work_in_flight == 0; /* released by read_timings */
     shard_conn_of(conn)->turn.work_in_flight += work;

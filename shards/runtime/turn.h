@@ -47,6 +47,7 @@ struct shard;
 
 enum { TURN_REQUEST_WORK = 250 }; /* the work of any request in a batch, in addition to its estimate */
 enum { TURN_TICK_SHIFT = 16 };
+enum { TURN_SLOW_COMMANDS = 3 }; /* the fewest commands that can make a pipeline slow (I6) */
 
 enum { TURN_ESTIMATES = 32 };
 enum turn_estimate_kind { TURN_CAUTIOUS, TURN_USUAL, TURN_ESTIMATE_KINDS };
@@ -130,6 +131,13 @@ static inline void turn_reset_excess(struct turn_account *account) {
 
 /* Call when a pipeline outside a turn has been cut. Its rest does not count as short. For the baton holder. */
 void turn_note_slow(struct shard *shard, struct turn_account *account);
+
+/* Returns the command's bit in a set of commands, or 0 if the connection has a usual duration for it. */
+uint32_t turn_unmeasured_bit(const struct conn *conn, unsigned command_id);
+
+/* Call when a trial (route_stretch.h) of these commands begins. They count as quick from now on. If the trial is cut,
+ * the rest of its pipeline corrects that. */
+void turn_note_trial(struct conn *conn, uint32_t unmeasured);
 
 /* Call when the rest of a pipeline must stay in the input. That of a long or slow one does not count as short (I6). */
 static inline void turn_note_refusal(struct turn_account *account, const struct conn_pipeline *pipeline) {

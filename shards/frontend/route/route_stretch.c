@@ -16,6 +16,7 @@
  *   I4  It begins at an admitted command on data or channels. So a client that may use neither delays nobody. */
 #include "shards/frontend/route/route_stretch.h"
 
+#include "core/command/command_id.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/multi/multi.h"
 #include "shards/execute/owner/txn_retry.h"
@@ -39,6 +40,8 @@
 #include "shards/search/definitions/definitions.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/memory_limits.h"
+
+#include <string.h>
 
 enum { STRETCH_TRIAL_COMMANDS = 256 }; /* see route_stretch_look_ahead */
 enum { STRETCH_BEGUN_OFFSET = 1 };     /* the first_offset of a stretch whose first command has run */
@@ -64,9 +67,12 @@ struct stretch_search {
     unsigned queued_traits;
     bool has_watch, has_script;
     bool has_any_wait;
+    bool may_be_cut;        /* the pipeline may have enough commands for that, and keys on other shards */
+    bool has_queued_script; /* one that has not proved quick */
 
     /* Since the last boundary. */
     struct shard_conn_stretch found;
+    unsigned unmeasured_count; /* the commands of found.unmeasured */
     bool has_data, has_long;
     bool has_wait;   /* a wait has followed a command that counts */
     bool is_divided; /* another such command has followed that wait */
@@ -178,7 +184,34 @@ static unsigned stretch_find_own_traits(const struct stretch_search *search, con
     return traits;
 }
 
+/* True for a script that has not proved quick, and for a command such as SINTER or SORT that works on whole values. */
+static bool stretch_is_often_slow(const struct stretch_search *search, const struct conn_request *p) {
+    const struct command *command = p->command;
+    if (command->scope != SCOPE_LEND)
+        return false;
+    if (command->group != GROUP_SCRIPTING)
+        return !(command->flags & CMD_FAST) && strcmp(command->complexity, "O(1)") != 0;
+    return !stretch_is_denied(search, p) &&
+           scripting_plan(search->shard, command, p->argc, p->argv).may_be_long;
+}
+
 /* ---- the pipeline ---- */
+
+/* Counts the command if it calls for a trial. A queued script counts as its EXEC. */
+static void stretch_note_cost(struct stretch_search *search, const struct conn_request *p, bool is_queued) {
+    uint32_t bit = turn_unmeasured_bit(search->conn, is_queued ? COMMAND_EXEC : p->command->id);
+    if (is_queued) {
+        search->has_queued_script |=
+            bit != 0 && p->command->group == GROUP_SCRIPTING && stretch_is_often_slow(search, p);
+        return;
+    }
+    bool runs_script = search->has_queued_script && multi_action_of(p->command) == MULTI_EXECUTES;
+    search->has_queued_script = false;
+    if (bit == 0 || !(runs_script || stretch_is_often_slow(search, p)))
+        return;
+    search->found.unmeasured |= bit;
+    search->unmeasured_count++;
+}
 
 static unsigned stretch_take_exec_traits(struct stretch_search *search) {
     bool is_watching = search->has_watch || multi_watch_count(search->conn) != 0;
@@ -213,6 +246,8 @@ static unsigned stretch_take_traits(struct stretch_search *search, const struct 
     search->db = multi_db_after(search->shard, command, p->argv, search->db);
     search->has_script |= command->group == GROUP_SCRIPTING || action == MULTI_EXECUTES;
     search->has_watch |= action == MULTI_WATCHES;
+    if (search->may_be_cut)
+        stretch_note_cost(search, p, is_queued);
     if (is_queued) {
         search->queued_traits |= stretch_find_queued_traits(search, p);
         return traits;
@@ -227,8 +262,14 @@ static unsigned stretch_take_traits(struct stretch_search *search, const struct 
     return traits;
 }
 
+/* A pipeline that has begun would be divided by its trial, unless it is retracted first. */
+static bool stretch_is_trial(const struct stretch_search *search) {
+    return search->unmeasured_count >= TURN_SLOW_COMMANDS && search->command_count >= CONN_WINDOW &&
+           !conn_is_in_short_pipeline(search->conn);
+}
+
 static bool stretch_is_needed(const struct stretch_search *search) {
-    return (search->is_divided && search->has_data) || search->has_long;
+    return (search->is_divided && search->has_data) || search->has_long || stretch_is_trial(search);
 }
 
 static void stretch_add(struct stretch_search *search, const struct conn_request *p, unsigned traits) {
@@ -251,6 +292,7 @@ static void stretch_add(struct stretch_search *search, const struct conn_request
     if (search->is_final)
         return;
     *found = (struct shard_conn_stretch){};
+    search->unmeasured_count = 0;
     search->has_data = search->has_wait = search->is_divided = false;
 }
 
@@ -259,16 +301,20 @@ static void stretch_add(struct stretch_search *search, const struct conn_request
 static bool stretch_find(struct shard *shard, struct conn *conn, const struct conn_request *first,
                          bool has_begun) {
     struct shard_conn *state = shard_conn_of(conn);
-    struct stretch_search search = {.shard = shard,
-                                    .conn = conn,
-                                    .has_rare_waits = shard->engine.ops.on_event != NULL ||
-                                                      conn->acl_user_id != 0 ||
-                                                      memory_limits_is_any_set(shard),
-                                    .db = multi_db(conn),
-                                    .is_queueing = state->is_queueing,
-                                    .has_old_queue = state->is_queueing,
-                                    .found.first_offset = has_begun ? STRETCH_BEGUN_OFFSET : 0,
-                                    .has_data = has_begun};
+    const struct conn_window *window = &conn->host->window;
+    bool may_be_many = window->count == CONN_WINDOW || window->pipeline->unparsed.len != 0 ||
+                       conn_is_in_short_pipeline(conn);
+    struct stretch_search search = {
+        .shard = shard,
+        .conn = conn,
+        .may_be_cut = may_be_many && shard->server->shard_count > 1 && !conn->is_shard_port,
+        .has_rare_waits =
+            shard->engine.ops.on_event != NULL || conn->acl_user_id != 0 || memory_limits_is_any_set(shard),
+        .db = multi_db(conn),
+        .is_queueing = state->is_queueing,
+        .has_old_queue = state->is_queueing,
+        .found.first_offset = has_begun ? STRETCH_BEGUN_OFFSET : 0,
+        .has_data = has_begun};
     struct pipeline_reader reader;
     pipeline_reader_init(&reader, conn, first);
     for (const struct conn_request *p; (p = pipeline_reader_next(&reader)) != NULL; search.command_count++) {
@@ -280,7 +326,9 @@ static bool stretch_find(struct shard *shard, struct conn *conn, const struct co
             stretch_add(&search, p, stretch_take_traits(&search, p));
     }
     search.found.has_few_commands = search.command_count < CONN_WINDOW;
-    search.found.needs_only_wait = !search.is_divided;
+    search.found.unmeasured = stretch_is_trial(&search) ? search.found.unmeasured : 0;
+    search.found.needs_only_wait = !search.is_divided && search.found.unmeasured == 0;
+    search.has_any_wait |= search.unmeasured_count >= TURN_SLOW_COMMANDS;
     state->route.stretch = stretch_is_needed(&search) ? search.found : (struct shard_conn_stretch){};
     state->route.searched_bytes = conn->activity.net_in_bytes; /* I1 */
     state->route.searched_holds = client_pause_count_ended_holds(shard);
@@ -468,7 +516,7 @@ ATTR_NOINLINE static bool stretch_begin(struct shard *shard, struct conn *conn,
                                         const struct conn_request *parsed, const struct request *r) {
     struct shard_conn_route *route = &shard_conn_of(conn)->route;
     uint64_t offset = conn_input_offset_after(conn, parsed);
-    route->looks_ahead = true;
+    route->looks_ahead |= route->stretch.unmeasured == 0; /* a trial is not repeated */
     if (offset < route->stretch.first_offset || busy_is_any(shard->server))
         return false;
     if (offset >= route->stretch.last_offset) { /* the other commands have been refused */
@@ -483,6 +531,7 @@ ATTR_NOINLINE static bool stretch_begin(struct shard *shard, struct conn *conn,
         route_stretch_forget(conn);
         return false;
     }
+    turn_note_trial(conn, route->stretch.unmeasured);
     if (!route->stretch.needs_solo && route_stretch_txn_begin(shard, conn, parsed, r))
         return true;
     solo_begin(shard, conn, &route->stretch);

@@ -13,6 +13,9 @@
  * to the last are a *stretch*. A stretch runs as one transaction on its keys if that gives the same results
  * (route_stretch_txn.h), and otherwise as a solo (solo.h).
  *
+ * Commands such as SINTER are often slow, and cannot be stopped once they are sent. So the first pipeline in which a
+ * connection sends several is a stretch too, a *trial*. It is measured as it runs, and cut only if it proves slow.
+ *
  * A command may also have to wait for the server: for a slow script (script_wait.h), or at the gate. Holding up the
  * others would prolong that. So its pipeline waits *ahead*, before its first command on data. Backpressure that begins
  * later lets it finish.

@@ -312,9 +312,18 @@ bool solo_includes(const struct conn *conn, const struct conn_request *parsed) {
     return UNLIKELY(solo != NULL) && conn_input_offset_after(conn, parsed) <= solo->stretch.last_offset;
 }
 
-bool solo_postpone(const struct shard *shard, struct conn *conn) {
-    if (shard_conn_of(conn)->solo->step == SOLO_RUNNING)
+/* A trial can prove slow only by what has come back. Returns true after making it wait for a full owner. */
+static bool solo_awaits_timings(const struct shard *shard, struct conn *conn) {
+    if (!turn_awaits_owner(shard, conn) || reply_order_is_idle(&conn->order))
         return false;
+    conn->wait_position = conn->order.next;
+    return true;
+}
+
+bool solo_postpone(const struct shard *shard, struct conn *conn) {
+    const struct solo *solo = shard_conn_of(conn)->solo;
+    if (solo->step == SOLO_RUNNING)
+        return solo->stretch.unmeasured != 0 && solo_awaits_timings(shard, conn);
     if (busy_is_any(shard->server)) { /* the command gets BUSY */
         shard_conn_of(conn)->solo = NULL;
         return false;

@@ -49,7 +49,8 @@ bool solo_is_throttled(const struct conn *conn);
 /* True if the connection has a solo, which may be waiting, and this command of the current window belongs to it. */
 bool solo_includes(const struct conn *conn, const struct conn_request *parsed);
 
-/* For such a command: returns true after suspending the connection, if the solo has not been granted yet. */
+/* For such a command: returns true after suspending the connection, if the solo has not been granted yet, or is a
+ * trial (route_stretch.h) that must first see how long its earlier commands take. */
 bool solo_postpone(const struct shard *shard, struct conn *conn);
 
 /* Call when routing has shown that a command may take a later place. What runs before it in a solo can cause that. */

@@ -336,6 +336,29 @@ def test_a_pipeline_of_a_few_slices_is_not_cut(new_server, shard_count, divider)
     assert info_dict(client("INFO", "stats"))["interrupted_pipelines"] == "0"
 
 
+@pytest.mark.parametrize(("extra", "cost"), [([], (1, 0)), ([("DBSIZE",)], (0, 1))], ids=["transaction", "solo"])
+@pytest.mark.parametrize("reads", [0, 32], ids=["at once", "later window"])
+def test_a_first_pipeline_of_commands_that_are_often_slow_is_not_cut_if_they_are_quick(new_server, extra, cost, reads):
+    server, client, neighbour = start(new_server)
+    for _ in range(10):
+        client.pipeline(*[("GET", KEY)] * 30)
+    commands = [INCR, *[("GET", KEY)] * reads, *extra, *[("SINTER", OTHER, VECTORS), ("SINTER", OTHER, keys_of(0, SHARDS)[0])] * 20, INCR]
+    for _ in range(2):  # only the first is a trial
+        first, *_, last = race(server, client, neighbour, commands)
+        assert last == first + 1 and info_dict(client("INFO", "stats"))["interrupted_pipelines"] == "0"
+        assert counts(client) == cost
+
+
+@pytest.mark.parametrize("extra", [[], [("DBSIZE",)]], ids=["transaction", "solo"])
+def test_a_first_pipeline_of_slow_commands_is_cut(new_server, extra):
+    server, client, neighbour = start(new_server, {"client-turn-us": 20})
+    members = "{" + KEY + "}set"
+    neighbour("SADD", members, *range(10**6, 10**6 + 10_000))
+    replies = race(server, client, neighbour, [INCR, *extra, *[("SINTERCARD", 2, members, members), INCR] * 30])
+    assert replies[-1] == 32 and counts(client) == ((0, 1) if extra else (1, 0))
+    assert int(info_dict(client("INFO", "stats"))["interrupted_pipelines"]) > 0
+
+
 def test_a_pipeline_is_not_cut_for_time_in_which_its_thread_does_not_run(new_server):
     _, client, _ = start(new_server, {"client-turn-us": 5000, "enable-debug-command": "yes"}, shards=2)
     client.pipeline(INCR, *[("MULTI",), ("DEBUG", "SLEEP", 0.04), ("EXEC",)] * 5, *[("PING",)] * 32, INCR)
