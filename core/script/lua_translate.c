@@ -337,7 +337,7 @@ static struct operand parse_prefix_expression(struct parser *p) {
     if (skip(p, "(")) {
         operand = parse_expression(p);
         operand.form = OPERAND_VALUE;
-        operand.value = (struct script_value){0};
+        operand.value = (struct script_value){.size = operand.value.size};
         expect_closing(p, ")", "(", line);
     } else if (lua_source_is_name(&p->source)) {
         operand = parse_variable(p);
@@ -368,9 +368,10 @@ static struct operand parse_simple_expression(struct parser *p) {
         value.is_list = true;
         next(p);
     } else if (kind == TOKEN_STRING) {
-        value = (struct script_value){.kind = SCRIPT_VALUE_STRING, .text = p->source.token.text};
+        value = script_keys_literal(p->source.token.text);
         next(p);
     } else if (kind == TOKEN_NUMBER || is(p, "nil") || is(p, "true") || is(p, "false")) {
+        value.size = SCRIPT_SIZE_SHORT;
         next(p);
     } else if (is(p, "{")) {
         parse_table(p);
@@ -403,7 +404,7 @@ static enum precedence binary_precedence(const struct parser *p) {
 /* Parses an expression whose binary operators are all above the level `enclosing`. */
 static struct operand parse_subexpression(struct parser *p, enum precedence enclosing) {
     struct lua_source *s = &p->source;
-    struct operand left = {0};
+    struct operand left = {.value.size = SCRIPT_SIZE_SHORT}; /* as a number or a boolean is */
     size_t begin = s->token_begin;
     if (!enter(p))
         return left;
@@ -430,8 +431,12 @@ static struct operand parse_subexpression(struct parser *p, enum precedence encl
             lua_source_edit(s, s->previous_end, 0, ")");
             p->needs_helpers = true;
         }
-        left =
-            (struct operand){.lookups = level <= PRECEDENCE_AND ? right.lookups : 0}; /* `nil or x` is `x` */
+        bool may_be_string = level <= PRECEDENCE_AND || level == PRECEDENCE_CONCATENATION;
+        left = (struct operand){
+            .value.size =
+                may_be_string ? script_keys_join(left.value.size, right.value.size) : SCRIPT_SIZE_SHORT,
+            .lookups = level <= PRECEDENCE_AND ? right.lookups : 0, /* `nil or x` is `x` */
+        };
     }
     p->depth--;
     return left;
@@ -575,7 +580,7 @@ static void parse_repeat(struct parser *p, int line) {
 }
 
 static void parse_named_function(struct parser *p, int line) {
-    script_keys_assign(p->proof, parse_variable(p).value);
+    script_keys_assign(p->proof, parse_variable(p).value, (struct script_size){0});
     for (int lookups = 0; skip(p, "."); lookups++) {
         if (lookups == ORIGIN_LOOKUPS_MAX) /* hide_origin would not be valid here */
             lua_source_fail(&p->source, "chunk has too many syntax levels");
@@ -622,15 +627,14 @@ static void parse_call_or_assignment(struct parser *p) {
         lua_source_prefix(&p->source, begin, ";");
     if (target.form == OPERAND_CALL)
         return;
-    script_keys_assign(p->proof, target.value);
     while (target.form == OPERAND_VARIABLE && skip(p, ",")) {
+        script_keys_assign(p->proof, target.value, (struct script_size){0});
         target = parse_prefix_expression(p);
-        script_keys_assign(p->proof, target.value);
     }
     if (target.form != OPERAND_VARIABLE)
         lua_source_fail_near(&p->source, "syntax error");
     expect(p, "=");
-    parse_expressions(p);
+    script_keys_assign(p->proof, target.value, parse_expressions(p).size);
 }
 
 /* Returns true for a statement that must be the last of its block. */

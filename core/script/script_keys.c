@@ -18,30 +18,38 @@
  * not at fixed positions.
  *
  * A script that calls a command of time series has no proof, because a compaction rule may lead to another key, and so
- * runs with an undo log. Once rules are used, that also holds for RENAME. */
+ * runs with an undo log. Once rules are used, that also holds for RENAME.
+ *
+ * The sizes of values matter only in a script without loops and functions, which runs in source order. ARGV raises a
+ * doubt about them, which only ARGV[...], #ARGV and unpack(ARGV, ...) remove. */
 #include "core/script/script_keys.h"
 
+#include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/command/command_names.h"
 #include "core/script/lua_translate.h"
 
-enum { KEY_BITS = 64 };
+enum { KEY_BITS = 64, SHORT_LITERAL_BYTES_MAX = 64 };
 
 struct known_name {
     const char *name;
     enum script_value_kind kind;
+    enum script_size_kind size;
 };
 
 static const struct known_name known_globals[] = {
-    {"KEYS", SCRIPT_VALUE_KEYS},     {"redis", SCRIPT_VALUE_REDIS},  {"server", SCRIPT_VALUE_REDIS},
-    {"unpack", SCRIPT_VALUE_UNPACK}, {"ipairs", SCRIPT_VALUE_PAIRS}, {"pairs", SCRIPT_VALUE_PAIRS},
-    {"cjson", SCRIPT_VALUE_CJSON},
+    {"KEYS", .kind = SCRIPT_VALUE_KEYS},        {"redis", .kind = SCRIPT_VALUE_REDIS},
+    {"server", .kind = SCRIPT_VALUE_REDIS},     {"unpack", .kind = SCRIPT_VALUE_UNPACK},
+    {"ipairs", .kind = SCRIPT_VALUE_PAIRS},     {"pairs", .kind = SCRIPT_VALUE_PAIRS},
+    {"cjson", .kind = SCRIPT_VALUE_CJSON},      {"ARGV", .size = SCRIPT_SIZE_ARGV},
+    {"math", .size = SCRIPT_SIZE_MATH},         {"tonumber", .size = SCRIPT_SIZE_NUMERIC},
+    {"tostring", .size = SCRIPT_SIZE_TOSTRING},
 };
 
 /* None of these can reach a global, or compile code. */
 static const char *const harmless_globals[] = {
-    "ARGV",   "assert", "bit",    "cmsgpack", "error", "math",     "next",     "pcall", "rawequal",
-    "rawget", "select", "string", "struct",   "table", "tonumber", "tostring", "type",  "xpcall",
+    "assert", "bit",    "cmsgpack", "error",  "next",  "pcall", "rawequal",
+    "rawget", "select", "string",   "struct", "table", "type",  "xpcall",
 };
 
 static const char *const harmless_cjson_fields[] = {"decode", "encode", "new", "null"};
@@ -63,9 +71,33 @@ static struct script_value value_of(enum script_value_kind kind) {
     return (struct script_value){.kind = kind};
 }
 
+/* ---- sizes ---- */
+
+static constexpr struct script_size size_of_argument = {.kind = SCRIPT_SIZE_BOUNDED, .copies = 1};
+
+static struct script_size size_sum(struct script_size a, struct script_size b) {
+    if (a.kind != SCRIPT_SIZE_BOUNDED || b.kind != SCRIPT_SIZE_BOUNDED ||
+        MAX_OF(a.copies + b.copies, a.pops + b.pops) >= SCRIPT_COPIES_UNBOUNDED)
+        return (struct script_size){0};
+    return (struct script_size){SCRIPT_SIZE_BOUNDED, (uint16_t)(a.copies + b.copies),
+                                (uint16_t)(a.pops + b.pops)};
+}
+
+/* The additional copy stands for the few bytes of each side, which `s .. s` doubles too. */
+struct script_size script_keys_join(struct script_size a, struct script_size b) {
+    return size_sum(size_sum(a, b), size_of_argument);
+}
+
+struct script_value script_keys_literal(struct bytes text) {
+    struct script_size size =
+        text.len <= SHORT_LITERAL_BYTES_MAX ? SCRIPT_SIZE_SHORT : (struct script_size){0};
+    return (struct script_value){.kind = SCRIPT_VALUE_STRING, .size = size, .text = text};
+}
+
 /* ---- lists ---- */
 
 void script_keys_append(struct script_values *values, struct script_value value) {
+    values->size = size_sum(values->count == 0 ? SCRIPT_SIZE_SHORT : values->size, value.size);
     if (values->count < COUNT_OF(values->first))
         values->first[values->count] = value;
     if (values->count < KEY_BITS && value.kind == SCRIPT_VALUE_KEY)
@@ -83,7 +115,9 @@ static bool is_key_at(const struct script_values *values, size_t position) {
 
 struct script_value script_keys_local(const struct script_values *values, size_t position) {
     bool has_value = position < values->count || values->last.is_list;
-    return value_of(has_value && is_key_at(values, position) ? SCRIPT_VALUE_KEY : SCRIPT_VALUE_OTHER);
+    bool is_key = has_value && is_key_at(values, position);
+    return (struct script_value){.kind = is_key ? SCRIPT_VALUE_KEY : SCRIPT_VALUE_OTHER,
+                                 .size = values->size};
 }
 
 struct script_value script_keys_loop_variable(struct script_keys *proof, const struct script_values *values,
@@ -123,9 +157,29 @@ static bool is_plain_literal(struct script_value value) {
     return value.kind == SCRIPT_VALUE_STRING;
 }
 
+/* Notes what a call adds, and gives the size of its reply. */
+static struct script_size call_note_growth(struct script_keys *proof, const struct command *command,
+                                           const struct script_values *arguments) {
+    bool adds = command->flags & (CMD_DENYOOM | CMD_GROWS);
+    bool has_effect = command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE);
+    if (adds && proof->has_effects) {
+        struct script_size size = proof->size_doubts == 0 ? arguments->size : (struct script_size){0};
+        if (size.copies != 0 && arguments->first[1].kind == SCRIPT_VALUE_KEY)
+            size.copies--; /* a key is stored only once */
+        proof->added = size_sum(proof->added, size);
+    }
+    proof->adds |= adds;
+    proof->multiplies |= (command->flags & CMD_AMPLIFIES) != 0;
+    proof->has_effects |= has_effect;
+    proof->size_doubts += has_effect && !(command->flags & CMD_WRITE); /* no guard may begin after PFCOUNT */
+    bool pops = command->id == COMMAND_LPOP || command->id == COMMAND_RPOP || command->id == COMMAND_SPOP;
+    return (struct script_size){.kind = pops ? SCRIPT_SIZE_BOUNDED : SCRIPT_SIZE_UNKNOWN, .pops = pops};
+}
+
 /* True if the arguments of redis.call name a known command and have a key from KEYS at each of its key positions. A
  * container command such as OBJECT has no key specifications itself, so it passes only with a literal subcommand. */
-static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments) {
+static bool call_is_declared(struct script_keys *proof, const struct script_values *arguments,
+                             struct script_size *reply_out) {
     if (!is_plain_literal(arguments->first[0]))
         return false;
     struct bytes words[2] = {arguments->first[0].text, arguments->first[1].text};
@@ -134,10 +188,7 @@ static bool call_is_declared(struct script_keys *proof, const struct script_valu
     if (!command || !command_is_plain(command))
         return false;
     proof->follows_links |= command_has(command, TRAIT_FOLLOWS_LINKS);
-    bool adds = command->flags & (CMD_DENYOOM | CMD_GROWS);
-    proof->adds |= adds;
-    proof->multiplies |= (command->flags & CMD_AMPLIFIES) || (adds && proof->has_effects);
-    proof->has_effects |= (command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)) != 0;
+    *reply_out = call_note_growth(proof, command, arguments);
     for (int i = 0; i < command->keyspec_count; i++) {
         const struct command_keyspec *spec = &command->keys[i];
         for (size_t at = (size_t)spec->first; spec->last < 0 || at <= (size_t)spec->last;
@@ -157,7 +208,8 @@ struct script_value script_keys_global(struct script_keys *proof, struct bytes n
     for (size_t i = 0; i < COUNT_OF(known_globals); i++) {
         if (bytes_equal(name, bytes_cstr(known_globals[i].name))) {
             proof->doubts += known_globals[i].kind >= SCRIPT_VALUE_KEYS; /* I1 */
-            return value_of(known_globals[i].kind);
+            proof->size_doubts += known_globals[i].size == SCRIPT_SIZE_ARGV;
+            return (struct script_value){.kind = known_globals[i].kind, .size.kind = known_globals[i].size};
         }
     }
     proof->doubts += !is_one_of(name, harmless_globals, COUNT_OF(harmless_globals));
@@ -166,6 +218,8 @@ struct script_value script_keys_global(struct script_keys *proof, struct bytes n
 
 struct script_value script_keys_field(struct script_keys *proof, struct script_value table,
                                       struct bytes name) {
+    if (table.size.kind == SCRIPT_SIZE_MATH)
+        return (struct script_value){.size.kind = SCRIPT_SIZE_NUMERIC};
     if (table.kind == SCRIPT_VALUE_CJSON)
         proof->doubts -= is_one_of(name, harmless_cjson_fields, COUNT_OF(harmless_cjson_fields));
     if (table.kind != SCRIPT_VALUE_REDIS)
@@ -177,10 +231,14 @@ struct script_value script_keys_field(struct script_keys *proof, struct script_v
 }
 
 struct script_value script_keys_index(struct script_keys *proof, struct script_value table) {
+    if (table.size.kind == SCRIPT_SIZE_ARGV) {
+        proof->size_doubts--;
+        return (struct script_value){.size = size_of_argument};
+    }
     if (table.kind != SCRIPT_VALUE_KEYS)
         return value_of(SCRIPT_VALUE_OTHER);
     proof->doubts--;
-    return value_of(SCRIPT_VALUE_KEY);
+    return (struct script_value){.kind = SCRIPT_VALUE_KEY, .size = size_of_argument};
 }
 
 struct script_value script_keys_call(struct script_keys *proof, struct script_value function,
@@ -188,12 +246,20 @@ struct script_value script_keys_call(struct script_keys *proof, struct script_va
     struct script_value results = {.is_list = true};
     bool reads_keys = arguments->first[0].kind == SCRIPT_VALUE_KEYS;
     if (function.kind == SCRIPT_VALUE_CALL) {
-        proof->doubts -= call_is_declared(proof, arguments);
+        proof->doubts -= call_is_declared(proof, arguments, &results.size);
     } else if (function.kind == SCRIPT_VALUE_UNPACK && reads_keys) {
         proof->doubts--;
         results.kind = SCRIPT_VALUE_KEY;
+        results.size = size_of_argument;
     } else if (function.kind == SCRIPT_VALUE_PAIRS && reads_keys) {
         results.kind = SCRIPT_VALUE_KEYS_ITERATOR; /* the results include the table */
+    } else if (function.kind == SCRIPT_VALUE_UNPACK && arguments->first[0].size.kind == SCRIPT_SIZE_ARGV) {
+        proof->size_doubts--;
+        results.size = size_of_argument;
+    } else if (function.size.kind == SCRIPT_SIZE_NUMERIC) {
+        results.size = SCRIPT_SIZE_SHORT;
+    } else if (function.size.kind == SCRIPT_SIZE_TOSTRING) {
+        results.size = arguments->size;
     }
     return results;
 }
@@ -204,18 +270,24 @@ void script_keys_member(struct script_keys *proof, struct bytes name) {
 
 void script_keys_length(struct script_keys *proof, struct script_value table) {
     proof->doubts -= table.kind == SCRIPT_VALUE_KEYS;
+    proof->size_doubts -= table.size.kind == SCRIPT_SIZE_ARGV;
 }
 
-void script_keys_assign(struct script_keys *proof, struct script_value target) {
+void script_keys_assign(struct script_keys *proof, struct script_value target, struct script_size size) {
     proof->doubts += target.kind != SCRIPT_VALUE_OTHER; /* I2 */
+    bool fits = size.kind == SCRIPT_SIZE_BOUNDED && size.copies <= target.size.copies &&
+                size.pops <= target.size.pops;
+    proof->size_doubts += target.size.kind != SCRIPT_SIZE_UNKNOWN && !fits;
 }
 
 enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
-                                    bool *adds_little_out) {
-    struct script_keys proof = {.names = names};
+                                    uint16_t *copies_out) {
+    struct script_keys proof = {.names = names, .added = SCRIPT_SIZE_SHORT};
     bool holds = lua_translate_parse(text, &proof) && proof.doubts == 0;
-    if (adds_little_out != NULL)
-        *adds_little_out = holds && !(proof.adds && proof.multiplies);
+    bool is_bounded = holds && !(proof.adds && proof.multiplies) && proof.added.kind == SCRIPT_SIZE_BOUNDED &&
+                      proof.added.pops <= 1;
+    if (copies_out != NULL)
+        *copies_out = is_bounded ? proof.added.copies : SCRIPT_COPIES_UNBOUNDED;
     if (!holds)
         return SCRIPT_PROOF_NONE;
     return proof.follows_links ? SCRIPT_PROOF_WITHOUT_LINKS : SCRIPT_PROOF_FULL;

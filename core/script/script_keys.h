@@ -21,15 +21,35 @@ enum script_proof {
     SCRIPT_PROOF_FULL,
 };
 
+enum { SCRIPT_COPIES_UNBOUNDED = UINT16_MAX };
+
 /* Parses a script and tries to prove it. `names` is the rename-command mapping, or NULL.
  *
- * A script *adds little* if it has a proof, and either calls no command that adds data, or stores only the arguments of
- * its first write: it has no loop, function, string.rep or command with CMD_AMPLIFIES, and adds nothing after a write
- * or message. Their size is therefore known before it has changed anything. `adds_little_out` may be NULL. */
+ * `copies_out`, which may be NULL, gets a bound on what the script adds after its first write, as a multiple of its own
+ * arguments. Numbers, short literals and one popped element do not count. The first write is left out, because its size
+ * is known before anything has changed. There is no bound without a proof, nor for a script that adds data and has a
+ * loop, a function, string.rep or a command with CMD_AMPLIFIES. */
 enum script_proof script_keys_prove(struct bytes text, const struct command_names *names,
-                                    bool *adds_little_out);
+                                    uint16_t *copies_out);
 
 /* ---- for the parser (lua_translate.c), which reports each construct in source order ---- */
+
+/* A bound on the length of a value. All zero: there is none. */
+struct script_size {
+    enum script_size_kind : uint8_t {
+        SCRIPT_SIZE_UNKNOWN,
+        SCRIPT_SIZE_BOUNDED, /* a few bytes, plus `copies` and `pops` */
+        /* The remaining kinds have no bound themselves, but give values that have one. */
+        SCRIPT_SIZE_ARGV,
+        SCRIPT_SIZE_MATH,
+        SCRIPT_SIZE_NUMERIC, /* tonumber, or a field of math */
+        SCRIPT_SIZE_TOSTRING,
+    } kind;
+    uint16_t copies; /* of the script's arguments */
+    uint16_t pops;   /* elements that the script has taken out of a key */
+};
+
+static constexpr struct script_size SCRIPT_SIZE_SHORT = {.kind = SCRIPT_SIZE_BOUNDED};
 
 /* What is known about the value of an expression. All zero: it is harmless, and nothing else is known. */
 struct script_value {
@@ -47,7 +67,8 @@ struct script_value {
         SCRIPT_VALUE_REDIS,
         SCRIPT_VALUE_CALL, /* redis.call or redis.pcall */
     } kind;
-    bool is_list;      /* the expression (a call, or `...`) yields any number of values of this kind */
+    bool is_list; /* the expression (a call, or `...`) yields any number of values of this kind */
+    struct script_size size;
     struct bytes text; /* of a literal, as written */
 };
 
@@ -57,6 +78,7 @@ struct script_values {
     uint64_t key_bits; /* bit i is set if expression i is a key, for the first 64 */
     struct script_value first[2];
     struct script_value last;
+    struct script_size size; /* of all together */
 };
 
 /* A proof in progress. */
@@ -66,8 +88,14 @@ struct script_keys {
     bool follows_links; /* the script calls a command that also accesses linked keys */
     bool adds;          /* it calls a command that adds data */
     bool has_effects;   /* it has called one that writes or publishes */
-    bool multiplies;    /* it has one of the constructs that keep it from adding little */
+    bool multiplies;    /* it has one of the constructs that leave no bound on what it adds */
+    size_t size_doubts; /* uses and assignments that may have put a longer value where a bound is known */
+    struct script_size added; /* after its first write */
 };
+
+/* The values of a string literal, and of `a .. b`, `a and b` or `a or b`. */
+struct script_value script_keys_literal(struct bytes text);
+struct script_size script_keys_join(struct script_size a, struct script_size b);
 
 void script_keys_append(struct script_values *values, struct script_value value);
 
@@ -87,6 +115,6 @@ struct script_value script_keys_call(struct script_keys *proof, struct script_va
 /* Reports the name of a field or method. */
 void script_keys_member(struct script_keys *proof, struct bytes name);
 
-/* Reports `#table`, and an assignment to a variable, field or element whose value was `target`. */
+/* Reports `#table`, and that a value of `size` is assigned to a variable, field or element whose value was `target`. */
 void script_keys_length(struct script_keys *proof, struct script_value table);
-void script_keys_assign(struct script_keys *proof, struct script_value target);
+void script_keys_assign(struct script_keys *proof, struct script_value target, struct script_size size);

@@ -63,8 +63,12 @@ static void nested_release(struct shard *shard) {
 static bool nested_can_restore_dbs(const struct shard *shard, const struct command *command) {
     if (!command_has(command, TRAIT_FLUSHES) && strcmp(command->name, "swapdb") != 0)
         return false;
-    if (shard->run->nested_memory->must_not_grow || shard->engine.is_replica ||
-        port_request_is_running(shard))
+    const struct nested_memory *memory = shard->run->nested_memory;
+    if (memory->must_not_grow || shard->engine.is_replica || port_request_is_running(shard))
+        return false;
+    /* A loop that fills and flushes a database must not keep it all, and a database's limit would not notice. */
+    if (memory->limit != NULL &&
+        memory->growth.before_bytes - memory->growth.start_bytes > memory->growth.bytes_max)
         return false;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         const struct engine *engine = &shard->server->shards[i]->engine;
@@ -172,6 +176,11 @@ void nested_memory_end(struct nested_memory *memory, struct exec *x) {
             nested_reply_stopped(memory, x);
     }
     ((struct shard *)x->host)->run->nested_memory = NULL;
+}
+
+bool nested_memory_may_copy(const struct exec *x, unsigned copies) {
+    return copies <= 1 || (memory_limits_is_any_set(x->host) &&
+                           (copies - 1) * stats_command_bytes(x->argc, x->argv) <= HANDLED_BYTES_MAX);
 }
 
 void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv) {

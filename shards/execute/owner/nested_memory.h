@@ -61,6 +61,9 @@ void nested_memory_end(struct nested_memory *memory, struct exec *x);
 /* Call after a wait, in which other commands have changed the shard's memory usage by `bytes`. */
 void nested_memory_exclude(struct shard *shard, int64_t bytes);
 
+/* True if the script whose handler has `x` may stay unchecked, although it stores its arguments this often. */
+bool nested_memory_may_copy(const struct exec *x, unsigned copies);
+
 /* Call before a write of an unchecked script that can still be undone, whose handler has `x`. The arguments are those
  * of the write. */
 void nested_memory_note_write(struct exec *x, int argc, const struct bytes *argv);

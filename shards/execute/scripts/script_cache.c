@@ -300,13 +300,13 @@ static bool cache_check_source(struct script_cache *cache, struct script_text *s
     struct script_text *known = script_store_find(cache->store, script->sha);
     if (known != NULL) {
         script->proof = known->proof;
-        script->adds_little = known->adds_little;
+        script->copies = known->copies;
         script_store_release(known);
         return true;
     }
     *function_out = cache_compile(cache, script, error);
     if (*function_out != 0)
-        script->proof = script_keys_prove(body_of(script), cache->engine->names, &script->adds_little);
+        script->proof = script_keys_prove(body_of(script), cache->engine->names, &script->copies);
     return *function_out != 0;
 }
 

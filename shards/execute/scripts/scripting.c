@@ -526,7 +526,8 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         x->engine->work.query_ns = 0;
     script_wait_begin(shard, x);
     struct nested_memory memory;
-    bool adds_little = call->text != NULL && call->text->adds_little && !shard->scripting->run.is_full;
+    bool adds_little =
+        call->text != NULL && !shard->scripting->run.is_full && nested_memory_may_copy(x, call->text->copies);
     nested_memory_begin(&memory, x, adds_little ? NESTED_MEMORY_UNCHECKED : NESTED_MEMORY_CHECKED);
     run->spare_bytes = scripting_spare_bytes(shard);
     size_t reply_at = x->out->buf->len;

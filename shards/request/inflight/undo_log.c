@@ -1,7 +1,8 @@
 /* undo_log.c: saved values and effect buffer positions.
  *
  *   I1  Each record in undo.dbs begins an *era*. The log holds each key once per era, with its value before the first
- *       write to it in that era (none: it did not exist). A rollback undoes the eras in reverse order.
+ *       write to it in that era (none: it did not exist). A rollback undoes the eras in reverse order. A value
+ *       whose changes an earlier era records is saved as none, because that era restores it.
  *   I2  The script only appends to the effects, so a rollback truncates them. Earlier effects may be flushed
  *       meanwhile (undo_shift_effects). */
 #include "shards/request/inflight/undo_log.h"
@@ -113,6 +114,8 @@ static void undo_add(struct undo *undo, struct undo_key *key) {
 static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_view *kv) {
     size_t bytes = entry_bytes(kv->entry);
     undo->old_bytes += bytes;
+    if (undo->dbs.count != 0 && entry_undo_is_recording(kv->entry))
+        return true; /* I1 */
     if (bytes >= UNDO_BUFFER_BYTES_MIN) {
         key_edit(kv); /* a snapshot that needs the value must freeze it first */
         if (entry_undo_begin(&key->large, kv->entry))

@@ -133,7 +133,7 @@ static struct script_text *store_insert(struct script_store *store, const struct
     script->flags = from->flags;
     script->skip = from->skip;
     script->proof = from->proof;
-    script->adds_little = from->adds_little;
+    script->copies = from->copies;
     script->may_draw = memmem(copy, text.len, "random", strlen("random")) != NULL;
     script->may_seed = memmem(copy, text.len, "randomseed", strlen("randomseed")) != NULL;
     script->may_publish = script_store_may_publish(text);
@@ -235,7 +235,7 @@ void script_store_restore(struct script_store *store, struct bytes saved, const 
         if (reader.has_failed || !script_flags_read(script.text, &script.flags, &script.skip, &error))
             continue;
         sha1_hex(script.text, script.sha);
-        script.proof = script_keys_prove(bytes_after(script.text, script.skip), names, &script.adds_little);
+        script.proof = script_keys_prove(bytes_after(script.text, script.skip), names, &script.copies);
         struct script_text *stored = script_store_add(store, &script, is_loaded, bytes_max, 0);
         if (stored == NULL)
             continue;

@@ -31,7 +31,7 @@ struct script_text {
     uint32_t flags;               /* enum script_flag */
     size_t skip;                  /* length of the shebang line */
     enum script_proof proof;      /* whether the source proves that it uses only its declared keys */
-    bool adds_little;             /* see script_keys_prove */
+    uint16_t copies;              /* see script_keys_prove */
     bool may_draw, may_seed;      /* the source has the word of math.random, or of math.randomseed */
     bool may_publish;             /* see script_store_may_publish */
     atomic_bool is_visible;       /* EVAL or SCRIPT LOAD has run; until then only routing knows it */

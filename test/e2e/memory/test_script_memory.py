@@ -156,6 +156,7 @@ TOO_LARGE = {
     "many short scripts": multi(*CHANGES, *[("EVAL", "redis.call('SET', KEYS[2], redis.call('GET', KEYS[1]))", 2, "{a}string", i) for i in range(9)]),
     "a query": [("EVAL", JOB + "redis.call('FT.SEARCH', 'i', '*') redis.call('INFO') while true do redis.call('APPEND', 's', ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(30000))],
     "a late long argument": [("EVAL", JOB + "local s = ARGV[1] " + "s = s .. s " * 10 + "redis.call('SET', KEYS[3], s)", 3, "{a}jobs", "z", "{a}doc", bytes(9000))],
+    "a repeated argument": [("EVAL", JOB + "redis.call('APPEND', KEYS[4], ARGV[1]) " * 300, 4, "{a}jobs", "z", "{a}doc", "{a}s", bytes(40000))],
     "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e7))", 3, "{a}jobs", "z", "{a}doc")],
 }
 
@@ -215,6 +216,24 @@ def test_a_request_goes_on_after_a_step_that_cannot_be_undone_until_the_ceiling(
         assert "No key was changed" in client.pipeline(*request)[-1] and client.do("KEYS *") == [b"a"]
 
 
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_large_value_is_not_copied_to_undo_writes_on_both_sides_of_a_swap(new_server, shards):
+    client = new_server(shards=shards, args=LOW_CEILING).client()
+    client.pipeline(*[("HSET", "large", i, bytes(10000)) for i in range(500)], *SET[:2])
+    leave_free(client, MB)
+    digest = client.do("DEBUG DIGEST")
+    changes = ["HSET large 0 a", "SWAPDB 0 1", "SELECT 1", "HSET large 1 b"]
+    for more in [], ["RENAME set large"], ["RENAME large set", "SWAPDB 0 1", "SELECT 0", "HDEL set 2", "FLUSHALL"]:
+        assert "No key was changed" in client.pipeline(*multi(*changes, *more, "SETBIT b 900000000 1"))[-1]
+        assert client.do("DEBUG DIGEST") == digest
+
+
+def test_a_script_may_fill_and_flush_a_limited_database_again_and_again(new_server):
+    client = new_server(shards=2, args=LOW_CEILING | {"db-maxmemory": "0 2mb noeviction"}).client()
+    loop = "for i = 1, 50 do redis.call('SETRANGE', 'k', 1e6, 'x') redis.call('FLUSHDB') end "
+    assert client("EVAL", loop + "return tonumber(redis.call('INFO', 'memory'):match('used_memory:(%d+)'))", 0) < 10 * MB
+
+
 def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
     client = new_server(shards=2, args=LOW_CEILING).client()
     client.do("DEBUG POPULATE 10000 k 500")
@@ -268,6 +287,12 @@ def test_a_transaction_may_add_what_the_client_has_sent(new_server, shards):
     client = new_server(shards=shards, args={"maxmemory": "8mb"}).client()
     writes = [line for i in range(200) for line in (("SET", i, bytes(20000)), ("EXPIRE", i, 100))]
     assert client.pipeline("MULTI", "CONFIG SET maxmemory 1", *writes, "EXEC")[-1] == ["OK", *["OK", 1] * 200]
+
+
+def test_a_script_may_add_what_the_client_has_sent(new_server):
+    """As in Redis 8.12, and like a single SET, although that passes the ceiling."""
+    client = new_server(shards=2, args=LOW_CEILING | {"maxmemory": "10mb"}).client()
+    assert client("EVAL", "redis.call('DEL', KEYS[1]) return redis.call('SET', KEYS[1], ARGV[1])", 1, "k", bytes(7 * MB)) == "OK"
 
 
 @pytest.mark.parametrize("shards", [1, 4])

@@ -40,25 +40,47 @@ Test(script_keys, declared_keys_are_recognized) {
                  SCRIPT_PROOF_WITHOUT_LINKS);
 }
 
-Test(script_keys, a_script_adds_little_unless_it_can_multiply_what_it_stores) {
+#define DEL_THEN_SET(value) " redis.call('del', KEYS[1]) redis.call('set', KEYS[1], " value ")"
+
+Test(script_keys, what_a_script_adds_after_its_first_write_is_bounded) {
+    enum { ANY = SCRIPT_COPIES_UNBOUNDED };
     static const struct {
         const char *text;
-        bool adds_little;
+        uint16_t copies;
     } cases[] = {
-        {"if redis.call('get', KEYS[1]) then redis.call('set', KEYS[1], ARGV[1]) end", true},
-        {"for i = 1, #KEYS do redis.call('del', KEYS[i]) end", true},
-        {"redis.call('incr', KEYS[1]) redis.call('expire', KEYS[1], 9)", true},
-        {"redis.call('del', KEYS[1]) redis.call('set', KEYS[2], ARGV[1])", false},
-        {"redis.call('set', 'k', 1)", false},
-        {"repeat redis.call('append', KEYS[1], 1) until false", false},
-        {"local function f() redis.call('append', KEYS[1], 1) return f() end f()", false},
-        {"redis.call('set', KEYS[1], string.rep('x', 1e8))", false},
-        {"redis.call('setbit', KEYS[1], ARGV[1], 1)", false},
+        {"redis.call('set', KEYS[1], redis.call('get', KEYS[2]))", 0},
+        {"for i = 1, #KEYS do redis.call('del', KEYS[i]) end", 0},
+        {"redis.call('incr', KEYS[1]) redis.call('expire', KEYS[1], 9)", 0},
+        {"redis.call('zadd', KEYS[2], ARGV[1], redis.call('lpop', KEYS[1]))", 1},
+        {"local n = tonumber(redis.call('get', KEYS[1])) n = n - #ARGV" DEL_THEN_SET("math.max(n, 0)"), 0},
+        {"local v = ARGV[1]" DEL_THEN_SET("tostring(v), 'px', 9"), 1},
+        {DEL_THEN_SET("unpack(ARGV)"), 1},
+        {DEL_THEN_SET("(ARGV[1] or KEYS[1]) .. ':'"), 4},
+        {"local s = 'x' local s = s .. s local s = s .. s" DEL_THEN_SET("s .. s"), 7},
+        {"local job = redis.call('lpop', KEYS[2])" DEL_THEN_SET("job") DEL_THEN_SET("job"), ANY},
+        {DEL_THEN_SET("redis.call('get', KEYS[2])"), ANY},
+        {DEL_THEN_SET("1 and tostring(redis.call('get', KEYS[2]))"), ANY},
+        {DEL_THEN_SET("string.format('%99s', 1)"), ANY},
+        {DEL_THEN_SET("ARGV[1]:gsub('.', ARGV[1])"), ANY},
+        {DEL_THEN_SET(
+             "'a literal of this length could be stored again and again, and is not among the arguments'"),
+         ANY},
+        {"local s = ARGV[1] s = s .. s" DEL_THEN_SET("s"), ANY},
+        {"local s, n = 1, 1 s, n = redis.call('get', KEYS[2]), 1" DEL_THEN_SET("s"), ANY},
+        {"ARGV[1] = redis.call('get', KEYS[2])" DEL_THEN_SET("ARGV[1]"), ANY},
+        {"table.insert(ARGV, 1, redis.call('get', KEYS[2]))" DEL_THEN_SET("ARGV[1]"), ANY},
+        {"local tonumber = tostring" DEL_THEN_SET("tonumber(redis.call('get', KEYS[2]))"), ANY},
+        {"redis.call('pfcount', KEYS[1]) redis.call('set', KEYS[2], 1)", ANY},
+        {"redis.call('set', 'k', 1)", ANY},
+        {"repeat redis.call('append', KEYS[1], 1) until false", ANY},
+        {"local function f() redis.call('append', KEYS[1], 1) return f() end f()", ANY},
+        {"redis.call('set', KEYS[1], string.rep('x', 1e8))", ANY},
+        {"redis.call('setbit', KEYS[1], ARGV[1], 1)", ANY},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
-        bool adds_little;
-        (void)script_keys_prove(bytes_cstr(cases[i].text), NULL, &adds_little);
-        cr_expect_eq(adds_little, cases[i].adds_little, "%s", cases[i].text);
+        uint16_t copies;
+        (void)script_keys_prove(bytes_cstr(cases[i].text), NULL, &copies);
+        cr_expect_eq(copies, cases[i].copies, "%s", cases[i].text);
     }
 }
 
