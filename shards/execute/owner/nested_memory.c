@@ -213,7 +213,7 @@ static uint64_t nested_promoted_bytes(const struct shard *shard) {
     return memory->has_guard ? MIN_OF(memory->guard.cold_bytes, keys_promoted_bytes_max(shard)) : 0;
 }
 
-/* Nor do the flushed keys that its guard keeps, because nested_review releases it if they are in the way. */
+/* Nor do the flushed keys that its guard keeps, because nested_review_flushed judges those. */
 static uint64_t nested_flushed_bytes(const struct shard *shard) {
     const struct nested_memory *memory = shard->run->nested_memory;
     return memory->has_guard ? memory->guard.flushed_bytes : 0;
@@ -332,19 +332,40 @@ static bool nested_free_garbage(struct shard *shard) {
     return false;
 }
 
-/* True if flushed keys hold the server above its ceiling. Few may, as the drain allowance covers them. */
+/* True if flushed keys hold the server further above its ceiling than the drain allowance covers. */
 static bool nested_keeps_too_much(const struct shard *shard) {
     const struct eviction *server = shard->eviction;
-    return server->limit_bytes != 0 &&
-           nested_flushed_bytes(shard) > memory_policy_drain_bytes(server->limit_bytes) &&
-           eviction_peek_total_bytes(server) > server->limit_bytes + server->ceiling_bytes;
+    uint64_t drain_bytes = memory_policy_drain_bytes(server->limit_bytes);
+    return server->limit_bytes != 0 && nested_flushed_bytes(shard) > drain_bytes &&
+           eviction_peek_total_bytes(server) > server->limit_bytes + server->ceiling_bytes + drain_bytes;
+}
+
+/* If the flushed keys cannot be kept, gives them up for a refill that fits the limit or is no larger than they are.
+ * Stops any other request, while they can still be restored. */
+static void nested_review_flushed(struct shard *shard, const struct nested_memory *memory) {
+    int64_t grown;
+    do
+        grown = nested_used_bytes(shard) - memory->growth.start_bytes;
+    while (nested_keeps_too_much(shard) && nested_free_garbage(shard));
+    if (!nested_keeps_too_much(shard))
+        return;
+    int64_t added = memory->growth.added_bytes, flushed = (int64_t)nested_flushed_bytes(shard);
+    int64_t kept = flushed + MAX_OF(grown - added, 0); /* only for the rollback */
+    int64_t excess =
+        (int64_t)eviction_peek_total_bytes(shard->eviction) - (int64_t)shard->eviction->limit_bytes;
+    if (excess <= kept || added <= flushed)
+        nested_release(shard);
+    else
+        nested_memory_stop(shard, NULL);
 }
 
 /* Compares the growth with the room, and stops the request or releases its guard if that has run out. */
 static void nested_review(struct shard *shard, struct nested_memory *memory) {
     int64_t low_bytes = (int64_t)memory->limit->ceiling_bytes / 2, used, left;
     if (nested_keeps_too_much(shard))
-        nested_release(shard);
+        nested_review_flushed(shard, memory);
+    if (memory->cause != NULL)
+        return;
     do {
         used = nested_used_bytes(shard);
         (void)eviction_total_bytes(memory->limit); /* publishes */

@@ -234,6 +234,14 @@ def test_a_script_may_fill_and_flush_a_limited_database_again_and_again(new_serv
     assert client("EVAL", loop + "return tonumber(redis.call('INFO', 'memory'):match('used_memory:(%d+)'))", 0) < 10 * MB
 
 
+@pytest.mark.parametrize("shards", [1, 4])
+def test_flushed_keys_are_kept_for_a_request_that_outgrows_the_limit(new_server, shards):
+    client = new_server(shards=shards, args={"memory-ceiling-max": "8mb", "maxmemory": "8mb"}).client()
+    client("SETRANGE", "old", 5 * MB, "x")
+    assert "No key was changed" in client("EVAL", "redis.call('FLUSHDB') " + ENDLESS, 0)
+    assert client.pipeline("DBSIZE", "STRLEN old") == [1, 5 * MB + 1]
+
+
 def test_a_script_may_change_more_keys_than_an_undo_log_can_hold(new_server):
     client = new_server(shards=2, args=LOW_CEILING).client()
     client.do("DEBUG POPULATE 10000 k 500")
