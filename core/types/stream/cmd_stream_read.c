@@ -4,7 +4,10 @@
  * XGROUP SETID, never verbatim.
  *
  * XREAD and XREADGROUP validate all streams before serving any, so they open each key twice; only the first time counts
- * a hit or miss. Blocked clients are served by running the same handlers again. */
+ * a hit or miss. Blocked clients are served by running the same handlers again.
+ *
+ * A small difference: an XREAD blocked on several shards sees only the stream that wakes it, so it misses Redis's
+ * WRONGTYPE for another key that has changed its type. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/exec/lent.h"
