@@ -120,6 +120,10 @@ bool turn_is_slow(const struct shard *shard, int64_t excess_work) {
     return excess_work >= SLOW_PIPELINE_SLICES * slice_work(shard);
 }
 
+bool turn_is_long(const struct shard *shard, uint64_t ticks) {
+    return turn_is_slow(shard, work_of(&shard->turns, ticks));
+}
+
 bool turn_is_overlong(const struct shard *shard, uint64_t ticks) {
     return work_of(&shard->turns, ticks) >= OVERLONG_PIPELINE_SLICES * slice_work(shard);
 }

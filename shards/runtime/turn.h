@@ -118,6 +118,9 @@ bool turn_is_slow(const struct shard *shard, int64_t excess_work);
 /* True if such a pipeline must be cut after this time, however few its commands are (I7). For the baton holder. */
 bool turn_is_overlong(const struct shard *shard, uint64_t ticks);
 
+/* True if a wait of `ticks` holds up the other clients as long as a slow pipeline does (I6). */
+bool turn_is_long(const struct shard *shard, uint64_t ticks);
+
 /* ---- clients ---- */
 
 /* Like turn_is_slow, for the commands that have been measured since turn_reset_excess. For the baton holder. */

@@ -65,6 +65,8 @@ struct blocked_client_ack_ops {
     bool (*is_satisfied)(const struct shard *shard, const struct blocked_client *w);
     void (*reply)(const struct shard *shard, const struct blocked_client *w,
                   struct resp_out *out); /* also called on timeout */
+    /* True if the wait should end within a round trip to the replicas. */
+    bool (*is_brief)(const struct shard *shard, const struct blocked_client *w);
 };
 
 /* Why a client is unblocked without being served. */

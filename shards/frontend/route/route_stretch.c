@@ -3,8 +3,8 @@
  * A wait that is predicted in vain costs only time. One that is missed divides the pipeline, so each new wait of the
  * router needs its line here.
  *
- * Some commands are *boundaries*, which no stretch crosses. WAIT and VSIM block in Redis too, and commands such as
- * SAVE, MIGRATE and the searches of a cluster are slow by nature.
+ * Some commands are *boundaries*, which no stretch crosses. VSIM blocks in Redis too, as does a WAIT for the
+ * pipeline's own writes. Commands such as SAVE, MIGRATE and the searches of a cluster are slow by nature.
  *
  * A *long* command such as VADD keeps its place in a short pipeline, and so delays the replies to its shard's later
  * writes (lock_wait.h). Such a pipeline therefore waits for its connection's earlier commands, like a stretch.
@@ -16,6 +16,7 @@
  *   I4  It begins at an admitted command on data or channels. So a client that may use neither delays nobody. */
 #include "shards/frontend/route/route_stretch.h"
 
+#include "core/base/num.h"
 #include "core/command/command_id.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/multi/multi.h"
@@ -65,7 +66,7 @@ struct stretch_search {
     int db;
     bool is_queueing, has_old_queue; /* MULTI is open; it was so before the first command */
     unsigned queued_traits;
-    bool has_watch, has_script;
+    bool has_watch, has_script, has_write;
     bool has_any_wait;
     bool may_be_cut;        /* the pipeline may have enough commands for that, and keys on other shards */
     bool has_queued_script; /* one that has not proved quick */
@@ -172,9 +173,20 @@ static bool stretch_is_boundary(const struct stretch_search *search, const struc
            (command->scope == SCOPE_CONN && (command->flags & CMD_BLOCKING));
 }
 
+/* True for a WAIT or WAITAOF that asks for no acknowledgement, or follows no write of its pipeline. */
+static bool stretch_is_needless_wait(const struct stretch_search *search, const struct conn_request *p) {
+    if (p->command->id != COMMAND_WAIT && p->command->id != COMMAND_WAITAOF)
+        return false;
+    int64_t count;
+    for (int i = 1; search->has_write && i < p->argc - 1; i++)
+        if (num_parse_int(p->argv[i], &count) && count > 0)
+            return false;
+    return true;
+}
+
 static unsigned stretch_find_own_traits(const struct stretch_search *search, const struct conn_request *p) {
     const struct command *command = p->command;
-    if (stretch_is_boundary(search, command))
+    if (stretch_is_boundary(search, command) && !stretch_is_needless_wait(search, p))
         return STRETCH_IS_BOUNDARY;
     unsigned traits = stretch_find_traits(search, p);
     if (route_wait_holds_later(&(struct request){.command = command, .argc = p->argc, .argv = p->argv}))
@@ -274,6 +286,7 @@ static bool stretch_is_needed(const struct stretch_search *search) {
 
 static void stretch_add(struct stretch_search *search, const struct conn_request *p, unsigned traits) {
     struct shard_conn_stretch *found = &search->found;
+    search->has_write |= (p->command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)) != 0;
     search->has_any_wait |= (traits & (STRETCH_IS_LATE | STRETCH_HOLDS_LATER | STRETCH_IS_LONG)) != 0;
     search->has_long |= (traits & STRETCH_IS_LONG) && !conn_is_in_short_pipeline(search->conn);
     search->has_wait |= found->first_offset != 0 && (traits & STRETCH_IS_LATE);
@@ -313,6 +326,7 @@ static bool stretch_find(struct shard *shard, struct conn *conn, const struct co
         .db = multi_db(conn),
         .is_queueing = state->is_queueing,
         .has_old_queue = state->is_queueing,
+        .has_write = has_begun || state->is_queueing,
         .found.first_offset = has_begun ? STRETCH_BEGUN_OFFSET : 0,
         .has_data = has_begun};
     struct pipeline_reader reader;

@@ -18,6 +18,7 @@
 #include "shards/frontend/route/solo.h"
 
 #include "core/base/mem.h"
+#include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/command/txn_counters.h"
 #include "shards/execute/owner/txn_retry.h"
 #include "shards/execute/txn/txn_borrow.h"
@@ -392,6 +393,16 @@ static bool solo_is_slow(const struct shard *shard, const struct solo *solo) {
            (!solo->stretch.has_few_commands && turn_has_proved_slow(shard, &shard_conn_of(solo->conn)->turn));
 }
 
+/* A WAIT that Redis answers at once must ask for the stream's offset here, and for the acknowledgement of other
+ * clients' writes. The solo outlasts that, unless a replica is slow to answer. */
+static bool solo_is_blocked(const struct shard *shard, const struct solo *solo) {
+    const struct blocked_client *w = solo->conn->blocked_client;
+    if (w == NULL)
+        return false;
+    return w->ack_ops == NULL || !w->ack_ops->is_brief(shard, w) ||
+           (w->repl_round == 0 && turn_is_long(shard, cycles_now() - solo->granted_ticks));
+}
+
 static bool solo_is_over(const struct shard *shard, const struct solo *solo) {
     const struct conn *conn = solo->conn;
     if (solo->step == SOLO_AWAITS_SHARDS || solo->step == SOLO_ENDING) /* I5 */
@@ -399,7 +410,7 @@ static bool solo_is_over(const struct shard *shard, const struct solo *solo) {
     if (solo->is_shared) /* an earlier one may have served its clients */
         return solo->step == SOLO_RUNNING ||
                (!conn_suspend_has_any(shard, SUSPEND_SOLOIST) && link_is_empty(&shard->resume));
-    return !solo_is_wanted(solo) || conn_is_closing(conn) || conn->blocked_client != NULL ||
+    return !solo_is_wanted(solo) || conn_is_closing(conn) || solo_is_blocked(shard, solo) ||
            conn->postponement != CONN_NOT_POSTPONED || solo_is_complete(solo) || solo_is_slow(shard, solo);
 }
 

@@ -33,6 +33,10 @@ static int64_t count_without_blocking(const struct exec *x, bool needs_fsync) {
     return has_all_batons ? repl_wait__count_now(shard->server, needs_fsync) : 0;
 }
 
+static bool awaits_offset(const struct shard *shard, const struct blocked_client *w) {
+    return repl_wait__count(shard, w, false) < 0;
+}
+
 static void block_for_acks(struct exec *x, const struct blocked_client_ack_ops *ack_ops, int64_t timeout_ms,
                            uint64_t epoch) {
     struct shard *shard = x->host;
@@ -57,13 +61,18 @@ static bool replicas_are_enough(const struct shard *shard, const struct blocked_
     return repl_wait__count(shard, w, false) >= int_arg(w, 1);
 }
 
+static bool replicas_can_answer(const struct shard *shard, const struct blocked_client *w) {
+    return awaits_offset(shard, w) || (w->repl_round == 0 && repl_wait__count_online(shard) >= int_arg(w, 1));
+}
+
 static void reply_replicas(const struct shard *shard, const struct blocked_client *w, struct resp_out *out) {
     resp_int(out, MAX_OF(repl_wait__count(shard, w, false), 0));
 }
 
 /* WAIT numreplicas timeout */
 void cmd_wait(struct exec *x) {
-    static const struct blocked_client_ack_ops ack_ops = {replicas_are_enough, reply_replicas};
+    static const struct blocked_client_ack_ops ack_ops = {replicas_are_enough, reply_replicas,
+                                                          replicas_can_answer};
     int64_t replicas, timeout_ms;
     if (refuse_on_replica(x, "WAIT") || !cmd_arg_int(x, 1, &replicas) ||
         !cmd_arg_timeout_ms(x, 2, &timeout_ms))
@@ -122,7 +131,7 @@ static bool parse_waitaof(struct exec *x, int64_t *local_out, int64_t *replicas_
 
 /* WAITAOF numlocal numreplicas timeout */
 void cmd_waitaof(struct exec *x) {
-    static const struct blocked_client_ack_ops ack_ops = {disk_is_enough, reply_disk};
+    static const struct blocked_client_ack_ops ack_ops = {disk_is_enough, reply_disk, awaits_offset};
     struct server *server = ((struct shard *)x->host)->server;
     int64_t local, replicas, timeout_ms;
     if (!parse_waitaof(x, &local, &replicas, &timeout_ms) || refuse_on_replica(x, "WAITAOF"))

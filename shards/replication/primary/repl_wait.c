@@ -129,6 +129,10 @@ int64_t repl_wait__count(const struct shard *shard, const struct blocked_client 
     return count;
 }
 
+int64_t repl_wait__count_online(const struct shard *shard) {
+    return (int64_t)shard->as_primary->acks.count;
+}
+
 int64_t repl_wait__count_current(const struct server *server, bool needs_fsync) {
     int64_t count = 0;
     REPL_EACH_SESSION(session, server->repl.primary) {

@@ -29,6 +29,9 @@ void repl_wait__begin(struct shard *shard, struct blocked_client *client);
 /* The number of replicas that have applied, or fsynced, those writes; -1 while their offset is unknown. */
 int64_t repl_wait__count(const struct shard *shard, const struct blocked_client *client, bool needs_fsync);
 
+/* The number of replicas that were online when this shard last got their acknowledgements. */
+int64_t repl_wait__count_online(const struct shard *shard);
+
 /* Like repl_wait__count, for all writes so far and without waiting. The caller holds every baton. */
 int64_t repl_wait__count_now(const struct server *server, bool needs_fsync);
 

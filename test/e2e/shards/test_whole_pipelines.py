@@ -49,6 +49,8 @@ SOLOS = {
     "randomkey": [("RANDOMKEY",)],
     "query": [("TS.MGET", "FILTER", "a=b")],
     "pop that finds data": [("BLPOP", LIST, 0)],
+    "wait for no replica": [("WAIT", 0, 100)],
+    "wait for no fsync": [("WAITAOF", 0, 0, 0)],
     "unwatch": [("WATCH", OTHER), ("UNWATCH",)],
     "function in multi": [("MULTI",), ("FCALL", "call", 0, "GET", OTHER), ("EXEC",)],
     "function on all keys": [("FCALL", "call", 0, "DBSIZE")],
@@ -217,7 +219,7 @@ def test_no_client_gets_in_while_memory_is_full(new_server):
     [INCR, ("INCR", OTHER), ("INFO", "server"), ("TIME",)],
     [("WATCH", KEY, OTHER), ("GET", KEY), ("GET", OTHER), ("UNWATCH",)],
     [INCR, ("BLPOP", LIST, 0)],
-    [INCR, ("WAIT", 0, 0), INCR],
+    [INCR, ("WAIT", 1, 1), INCR, ("WAITAOF", 0, 1, 1), INCR],
 ], ids=["greeting", "monitoring", "data first", "watch", "pop at the end", "wait"])
 def test_a_pipeline_that_no_wait_divides_runs_as_usual(new_server, commands):
     _, client, _ = start(new_server)
@@ -481,6 +483,24 @@ def test_no_write_of_the_primary_gets_into_a_solo(new_server):
         assert first == last
 
 
+def test_only_a_wait_that_blocks_in_redis_divides_a_pipeline_beside_a_replica(new_server):
+    server, client, neighbour = start(new_server, {"repl-diskless-sync-delay": 0})
+    replica = new_server(shards=1, args={"replicaof": ["127.0.0.1", server.port]})
+    get, wait = ("GET", KEY), ("WAIT", 1, 0)
+    assert client("WAIT", 1, 25_000) == 1
+    assert client.pipeline(INCR, wait, INCR, wait) == [1, 1, 2, 1] and counts(client) == (0, 0)
+    for commands in [get, wait], [INCR, ("WAIT", 0, 0)], [INCR, ("WAITAOF", 0, 0, 0)]:
+        first, _, last = race(server, client, neighbour, [*commands, get])  # the replica may lack the neighbour's last write
+        assert int(first) == int(last), commands
+    assert counts(client) == (0, 3)
+    client("CONFIG", "SET", "client-turn-us", 1000)
+    with suspended(replica):
+        value = neighbour(*INCR)
+        client.send_raw(encode(*get) + encode(*wait) + encode(*get))
+        assert int(client.reply()) == value and neighbour(*INCR) == value + 1
+    assert (client.reply(), int(client.reply())) == (1, value + 1)
+
+
 def test_functions_on_several_slots_of_a_cluster_need_no_solo(new_server):
     server = new_server(shards=SHARDS, args=NOTHING_IS_SLOW | {"cluster-enabled": "yes"})
     client = server.client()
@@ -489,3 +509,4 @@ def test_functions_on_several_slots_of_a_cluster_need_no_solo(new_server):
     client("FUNCTION", "LOAD", LIBRARY)
     assert client.pipeline(*[("FCALL", "call", 1, key, "INCR", key) for key in "abcdabcd"]) == [1] * 4 + [2] * 4
     assert counts(client) == (1, 0)
+    assert client.pipeline(INCR, ("WAIT", 0, 0), INCR) == [1, 0, 2] and counts(client) == (1, 1)
