@@ -59,8 +59,10 @@ def test_a_load_compresses_the_values_of_a_kind_that_is_mostly_hopeless(new_serv
 
 
 def test_kinds_that_a_load_brings_during_the_training_of_others_get_their_dictionaries(new_server):
-    """Only four kinds are sampled at a time, and no value is written after the load."""
-    server, kinds, count = new_server(shards=2), 7, 1800
+    """Only four kinds are sampled at a time, and no value is written after the load.
+
+    Trainings run one after the other, so there is just one kind more. A single review fills its sample."""
+    server, kinds, count = new_server(shards=2), 5, 1900
     client = server.client()
     for db in range(kinds):
         client("SELECT", db)
