@@ -136,10 +136,8 @@ static bool sweep_step(struct shard *shard, struct task *task, struct budget *bu
 
 /* ---- when ---- */
 
-static bool needs_review(const struct compressor *c) {
-    return c->sweep.needs_review ||
-           c->sweep.version !=
-               atomic_load_explicit(&c->shard->server->dictionaries->version, memory_order_relaxed);
+static unsigned dictionaries_version(const struct compressor *c) {
+    return atomic_load_explicit(&c->shard->server->dictionaries->version, memory_order_relaxed);
 }
 
 static int64_t period_ms(const struct compressor *c) {
@@ -154,7 +152,7 @@ int64_t compression_sweep_due_ms(const struct compressor *c) {
     if (c->sweep.needs_review && !c->sweep.is_review)
         return DUE_NOW;
     int64_t rested_ms = c->shard->host.now_ms - c->sweep.ended_ms;
-    if (needs_review(c))
+    if (c->sweep.needs_review || c->sweep.version != dictionaries_version(c))
         return CLAMP(c->sweep.rest_ms - rested_ms, DUE_NOW, DUE_NEVER);
     if (!is_enabled || DATABASES_TOTAL(&c->shard->engine, classes[KEYSPACE_COMPRESSIBLE].count) == 0)
         return DUE_NEVER;
@@ -166,9 +164,10 @@ void compression_sweep_tick(struct compressor *c) {
         return;
     MEMORY_LIMITS_FOR_EACH (limit, c->shard)
         eviction_model_mark_time(limit, idle_ms(c));
-    c->sweep.is_review = needs_review(c);
+    unsigned version = dictionaries_version(c); /* read once, or a change in between would get no review */
+    c->sweep.is_review = c->sweep.needs_review || c->sweep.version != version;
     c->sweep.needs_review = false;
-    c->sweep.version = atomic_load_explicit(&c->shard->server->dictionaries->version, memory_order_relaxed);
+    c->sweep.version = version;
     c->sweep.swaps = swap_count(c);
     c->sweep.is_running = true;
     c->sweep.db = 0;
