@@ -17,7 +17,6 @@
 #include "shards/frontend/route/route_stretch.h"
 
 #include "core/base/num.h"
-#include "core/command/command_id.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/multi/multi.h"
 #include "shards/execute/owner/txn_retry.h"
@@ -167,15 +166,19 @@ bool route_stretch_keeps_place(struct conn *conn, const struct conn_request *par
     return (pipeline->has_kept_place && pipeline->is_short) || solo_includes(conn, parsed);
 }
 
+/* True for WAIT and WAITAOF. */
+static bool stretch_is_wait(const struct command *command) {
+    return command->scope == SCOPE_CONN && (command->flags & CMD_BLOCKING);
+}
+
 static bool stretch_is_boundary(const struct stretch_search *search, const struct command *command) {
     return (command->flags & CMD_NO_MULTI) || route_is_migrate(search->conn, command) ||
-           stretch_may_ask_nodes(search, command) ||
-           (command->scope == SCOPE_CONN && (command->flags & CMD_BLOCKING));
+           stretch_may_ask_nodes(search, command) || stretch_is_wait(command);
 }
 
 /* True for a WAIT or WAITAOF that asks for no acknowledgement, or follows no write of its pipeline. */
 static bool stretch_is_needless_wait(const struct stretch_search *search, const struct conn_request *p) {
-    if (p->command->id != COMMAND_WAIT && p->command->id != COMMAND_WAITAOF)
+    if (!stretch_is_wait(p->command))
         return false;
     int64_t count;
     for (int i = 1; search->has_write && i < p->argc - 1; i++)
@@ -211,12 +214,14 @@ static bool stretch_is_often_slow(const struct stretch_search *search, const str
 
 /* Counts the command if it calls for a trial. A queued script counts as its EXEC. */
 static void stretch_note_cost(struct stretch_search *search, const struct conn_request *p, bool is_queued) {
-    uint32_t bit = turn_unmeasured_bit(search->conn, is_queued ? COMMAND_EXEC : p->command->id);
     if (is_queued) {
         search->has_queued_script |=
-            bit != 0 && p->command->group == GROUP_SCRIPTING && stretch_is_often_slow(search, p);
+            p->command->group == GROUP_SCRIPTING &&
+            turn_unmeasured_bit(search->conn, command_find_name(bytes_cstr("exec"))->id) != 0 &&
+            stretch_is_often_slow(search, p);
         return;
     }
+    uint32_t bit = turn_unmeasured_bit(search->conn, p->command->id);
     bool runs_script = search->has_queued_script && multi_action_of(p->command) == MULTI_EXECUTES;
     search->has_queued_script = false;
     if (bit == 0 || !(runs_script || stretch_is_often_slow(search, p)))
