@@ -1,8 +1,8 @@
 /* function_store.c: validates libraries and changes the library set atomically.
  *
  * A library is validated, and its functions are discovered, by running it in a temporary VM. Other libraries cannot
- * affect the result, no shard's VM is touched, and the time limit is 500 ms, as in Redis. Shards load it again on
- * demand.
+ * affect the result, and no shard's VM is touched. The time limit is 500 ms, as in Redis, but of CPU time, so that a
+ * busy machine does not affect the result either. Shards load the library again on demand.
  *
  * A change first removes the old libraries from the index and adds the new ones. A name conflict rolls the index
  * back; otherwise the change is committed. Its cost depends only on the libraries involved. */
@@ -50,17 +50,24 @@ void function_list_deinit(struct function_list *list) {
 /* ---- validation ---- */
 
 struct validator {
-    int64_t deadline_ms; /* 0: none */
+    int64_t cpu_deadline_ms; /* on the thread's CPU clock; 0: none */
+    int64_t check_ms;        /* the monotonic time before which that cannot have passed */
     const struct logger *logger;
 };
 
 static bool validator_is_due(void *ctx) {
     const struct validator *validator = ctx;
-    return validator->deadline_ms != 0 && io_clock_ms(CLOCK_MONOTONIC) > validator->deadline_ms;
+    return validator->cpu_deadline_ms != 0 && io_clock_ms(CLOCK_MONOTONIC) > validator->check_ms;
 }
 
+/* Reading the CPU clock takes a system call, so it is done only when the deadline may have passed. */
 static bool validator_must_stop(void *ctx, [[maybe_unused]] struct script_run *run) {
-    return validator_is_due(ctx);
+    struct validator *validator = ctx;
+    if (!validator_is_due(validator))
+        return false;
+    int64_t left_ms = validator->cpu_deadline_ms - io_clock_ms(CLOCK_THREAD_CPUTIME_ID);
+    validator->check_ms = io_clock_ms(CLOCK_MONOTONIC) + left_ms;
+    return left_ms < 0;
 }
 
 static void validator_log(void *ctx, int level, struct bytes text) {
@@ -74,8 +81,9 @@ static void validator_log(void *ctx, int level, struct bytes text) {
  * if it fails or registers none. */
 static bool validate_library(struct function_library *library, const struct function_store *store,
                              struct function_limits limits, struct buf *error) {
-    struct validator validator = {limits.is_replay ? 0 : io_clock_ms(CLOCK_MONOTONIC) + STORE_LOAD_MS_MAX,
-                                  store->logger};
+    struct validator validator = {
+        .cpu_deadline_ms = limits.is_replay ? 0 : io_clock_ms(CLOCK_THREAD_CPUTIME_ID) + STORE_LOAD_MS_MAX,
+        .logger = store->logger};
     struct script_host host = {.ctx = &validator,
                                .must_stop = validator_must_stop,
                                .is_due = validator_is_due,

@@ -3,7 +3,7 @@
 import pytest
 
 from support.resp import Error
-from support.wait import wait_until
+from support.wait import let_time_pass, suspended, wait_until
 
 WHO = "#!lua name=who\nredis.register_function('who', function(keys) return {%d, redis.call('incr', keys[1])} end)"
 KEYS = [f"key{i}" for i in range(20)]
@@ -121,6 +121,16 @@ def test_dump_payloads_round_trip_through_redis(server, redis_7):
         assert names(ours) == [b"three", b"two"]
     finally:
         theirs("FUNCTION", "FLUSH")
+
+
+def test_time_in_which_the_server_does_not_run_is_not_counted_against_a_library(new_server):
+    server = new_server(shards=1)
+    client = server.client()
+    client.send("FUNCTION", "LOAD", library("l", 1) + " redis.log(redis.LOG_WARNING, 'it has begun') for i = 1, 2e6 do end")
+    wait_until(lambda: "it has begun" in server.log_since_start())
+    with suspended(server):
+        let_time_pass(0.5, "the limit of a load")
+    assert client.reply() == b"l"
 
 
 def test_loading_a_library_with_an_infinite_loop(new_server):
