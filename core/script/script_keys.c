@@ -275,8 +275,8 @@ void script_keys_length(struct script_keys *proof, struct script_value table) {
 
 void script_keys_assign(struct script_keys *proof, struct script_value target, struct script_size size) {
     proof->doubts += target.kind != SCRIPT_VALUE_OTHER; /* I2 */
-    bool fits = size.kind == SCRIPT_SIZE_BOUNDED && size.copies <= target.size.copies &&
-                size.pops <= target.size.pops;
+    /* No argument fits, because unpack(ARGV) counts as one copy, whatever its elements have been set to. */
+    bool fits = size.kind == SCRIPT_SIZE_BOUNDED && size.copies == 0 && size.pops <= target.size.pops;
     proof->size_doubts += target.size.kind != SCRIPT_SIZE_UNKNOWN && !fits;
 }
 

@@ -157,6 +157,7 @@ TOO_LARGE = {
     "a query": [("EVAL", JOB + "redis.call('FT.SEARCH', 'i', '*') redis.call('INFO') while true do redis.call('APPEND', 's', ARGV[1]) end", 3, "{a}jobs", "z", "{a}doc", bytes(30000))],
     "a late long argument": [("EVAL", JOB + "local s = ARGV[1] " + "s = s .. s " * 10 + "redis.call('SET', KEYS[3], s)", 3, "{a}jobs", "z", "{a}doc", bytes(9000))],
     "a repeated argument": [("EVAL", JOB + "redis.call('APPEND', KEYS[4], ARGV[1]) " * 300, 4, "{a}jobs", "z", "{a}doc", "{a}s", bytes(40000))],
+    "an argument repeated in ARGV": [("EVAL", JOB + "ARGV[#ARGV + 1] = ARGV[1] " * 300 + "redis.call('RPUSH', KEYS[1], unpack(ARGV))", 3, "{a}jobs", "z", "{a}doc", bytes(40000))],
     "a long argument": [("EVAL", JOB + "redis.call('SET', KEYS[3], ('x'):rep(1e7))", 3, "{a}jobs", "z", "{a}doc")],
 }
 
