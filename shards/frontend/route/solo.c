@@ -389,8 +389,12 @@ static bool solo_is_complete(const struct solo *solo) {
 static bool solo_is_slow(const struct shard *shard, const struct solo *solo) {
     if (solo->step != SOLO_RUNNING)
         return false;
-    return turn_is_overlong(shard, cycles_now() - solo->granted_ticks) ||
-           (!solo->stretch.has_few_commands && turn_has_proved_slow(shard, &shard_conn_of(solo->conn)->turn));
+    uint64_t ticks = cycles_now() - solo->granted_ticks;
+    if (solo->stretch.has_few_commands)
+        return turn_is_overlong(shard, ticks);
+    if (solo->conn->blocked_client != NULL && turn_is_long(shard, ticks)) /* brief WAITs add up */
+        return true;
+    return turn_is_overlong(shard, ticks) || turn_has_proved_slow(shard, &shard_conn_of(solo->conn)->turn);
 }
 
 /* A WAIT that Redis answers at once must ask for the stream's offset here, and for the acknowledgement of other

@@ -493,6 +493,9 @@ def test_only_a_wait_that_blocks_in_redis_divides_a_pipeline_beside_a_replica(ne
         first, _, last = race(server, client, neighbour, [*commands, get])  # the replica may lack the neighbour's last write
         assert int(first) == int(last), commands
     assert counts(client) == (0, 3)
+    client("CONFIG", "SET", "client-turn-us", 100)
+    client.pipeline(*[INCR, ("WAIT", 0, 0)] * 250)  # so many rounds are slow
+    assert info_dict(client("INFO", "stats"))["interrupted_pipelines"] != "0"
     client("CONFIG", "SET", "client-turn-us", 1000)
     with suspended(replica):
         value = neighbour(*INCR)
