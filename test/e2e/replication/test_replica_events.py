@@ -35,25 +35,20 @@ def test_an_event_waits_for_an_earlier_write_on_a_stalled_shard(node):  # noqa: 
     subscriber("PSUBSCRIBE", "__key*")
     keys = [keys_of(shard, SHARDS)[0] for shard in (2, 1, 0)]
     with stall.stalled(replica.server, 2):
+        primary("SET", keys[-1], 0)
+        assert subscriber.read()[3].decode() == keys[-1]  # the stall alone holds nothing back
         primary.pipeline(*(("SET", key, 1) for key in keys))
-        assert subscriber.is_silent(0.05)
+        stall.wait_until_idle(replica.server)
         stall.settle(*observers)
+        assert subscriber.is_silent(0.05)
     assert [subscriber.read()[3].decode() for _ in keys] == keys
-
-
-def subscribe(replica, primary, shard):
-    """Returns a subscriber once writes go on: a shard that stalled during the subscription would hold them all back."""
-    subscriber = client_on(replica.server, shard)
-    subscriber("PSUBSCRIBE", "__key*")
-    primary.apply("SET first 1")
-    assert subscriber.read()[3] == b"first"
-    return subscriber
 
 
 def test_events_keep_their_order_if_the_link_closes_before_a_write_has_run(node, fake):  # noqa: F811
     """The link closes only once all writes are routed, so they must fit into one turn."""
     replica = follow_fake(node(SHARDS, client_turn_us=1000000, **stall.ARGS, **EVENTS), fake)
-    observer, subscriber = client_on(replica.server, 0), subscribe(replica, fake, shard=0)
+    observer, subscriber = client_on(replica.server, 0), client_on(replica.server, 0)
+    subscriber("PSUBSCRIBE", "__key*")
     keys = [keys_of(shard, SHARDS)[0] for shard in (2, 1, 0)]
     with stall.stalled(replica.server, 2):
         fake.send(*(("SET", key, 1) for key in keys))
@@ -67,7 +62,8 @@ def test_events_keep_their_order_if_the_link_closes_before_a_write_has_run(node,
 
 def test_the_events_of_a_new_link_follow_those_of_the_last(node, fake):  # noqa: F811
     replica = follow_fake(node(SHARDS, **stall.ARGS, **EVENTS), fake)
-    subscriber = subscribe(replica, fake, shard=2)
+    subscriber = client_on(replica.server, 2)
+    subscriber("PSUBSCRIBE", "__key*")
     keys = keys_of(1, SHARDS, 3)
     with stall.stalled(replica.server, 2):
         fake.apply(*(("SET", key, 1) for key in keys[:2]))
