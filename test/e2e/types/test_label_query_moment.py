@@ -47,6 +47,7 @@ def assert_unaffected(server, queries, changes):
     assert [reader.reply() == reply for reader, reply in zip(readers, expected, strict=True)] == [True] * len(queries)
 
 
+@pytest.mark.own_shards("needs its keys or clients on certain shards")
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_later_write_changes_no_reply(new_server, change):
     server = new_server(shards=SHARDS, args=stall.ARGS)
